@@ -2,7 +2,7 @@
 
 use membership_base::NodeId;
 use membership_conf::{
-    Config, LogLevel, LogLevels, TieBreaker, Timestamp, Transport, Watchdog, parse,
+    Config, KEYS, LogLevel, LogLevels, TieBreaker, Timestamp, Transport, Watchdog, parse,
 };
 use std::time::Duration;
 
@@ -344,6 +344,24 @@ fn a_quorum_device() {
     let three = with_device(DEVICE).replacen("nodelist {\n", third, 1);
     let lms = good(&three.replace("ffsplit", "lms"));
     assert_eq!(lms.expected_votes(), 5);
+}
+
+#[test]
+fn a_quorum_device_has_the_defaults_that_users_are_shown() {
+    let device = |outer: &str, net: &str| {
+        let text = format!("device {{\nmodel: net\n{outer}\nnet {{\nhost: w\n{net}\n}}\n}}\n");
+        good(&with_device(&text)).quorum.device.expect("there is one")
+    };
+    for key in KEYS {
+        let Some(default) = key.default else { continue };
+        let line = format!("{}: {default}", key.name);
+        let given = match key.section {
+            "quorum.device" => device(&line, ""),
+            "quorum.device.net" => device("", &line),
+            _ => continue,
+        };
+        assert_eq!(given, device("", ""), "{line}");
+    }
 }
 
 #[test]

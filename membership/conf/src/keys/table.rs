@@ -99,10 +99,12 @@ pub const KEYS: &[Key] = &[
     key("totem", "max_network_delay", ANY, "50")
         .about("The delay of the network that heartbeats allow for")
         .idle(OWN_WATCH),
-    key("totem", "window_size", SOME, "50")
+    key("totem", "window_size", SOME, "256")
         .about("How many messages may be sent in one rotation of the token"),
-    key("totem", "max_messages", SOME, "17")
-        .about("How many messages one node may send in one rotation of the token"),
+    key("totem", "max_messages", SOME, "").about(
+        "How many messages one node may send in one rotation of the token; half of the window \
+         if unset",
+    ),
     key("totem", "netmtu", Kind::Number(576, 65_535), "1500").about(
         "The largest packet to send; smaller ones are sent where the network takes no larger ones",
     ),
@@ -259,7 +261,7 @@ pub const KEYS: &[Key] = &[
         .about("How long connecting to the witness may take"),
     key("quorum.device.net", "force_ip_version", Kind::Word(&["0", "4", "6"]), "0")
         .about("4 or 6 to use only addresses of that kind"),
-    key("quorum.device.net", "keep_active_partition_tie_breaker", Kind::Switch, "off")
+    key("quorum.device.net", "keep_active_partition_tie_breaker", Kind::Switch, "on")
         .about("Whether the half that had the vote keeps it"),
     key("quorum.device.heuristics", "mode", Kind::Word(&["on", "sync", "off"]), "off").about(
         "When to run the commands `exec_NAME`, which tell how well the node works: also \
