@@ -497,6 +497,11 @@ fn read_tie_breaker(v: &Values<'_>, nodes: &[Node], found: &mut Findings<'_>) ->
         text.split_whitespace().map(|w| w.parse().ok().map(NodeId)).collect();
     match ids {
         Some(ids) if ids.iter().all(|id| nodes.iter().any(|n| n.id == *id)) => {
+            if ids.len() > 1 {
+                let text = "only the first node has an effect: one that seems to be down may be in \
+                            the other half, and then both halves would have quorum";
+                found.warn(v.line("auto_tie_breaker_node"), "quorum.auto_tie_breaker_node", text);
+            }
             TieBreaker::List(ids)
         }
         _ => {

@@ -268,6 +268,9 @@ fn quorum_rules_are_checked() {
     assert!(bad(&three("auto_tie_breaker: 1\nauto_tie_breaker_node: 9")).contains("configured"));
     let c = good(&three("auto_tie_breaker: 1\nauto_tie_breaker_node: 2 1"));
     assert_eq!(c.quorum.auto_tie_breaker, Some(TieBreaker::List(vec![NodeId(2), NodeId(1)])));
+    let warning = c.warnings[0].to_string();
+    assert!(warning.contains("auto_tie_breaker_node: only the first node"), "{warning}");
+    assert_eq!(good(&three("auto_tie_breaker: 1\nauto_tie_breaker_node: 2")).warnings, []);
     assert_eq!(c.totem.token, Duration::from_millis(3650));
 }
 

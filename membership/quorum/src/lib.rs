@@ -701,7 +701,7 @@ impl Votequorum {
             None => None,
             Some(TieBreaker::Lowest) => configured().next(),
             Some(TieBreaker::Highest) => configured().next_back(),
-            // Only the lowest id is known to both halves without communication.
+            // A half cannot tell whether the first one is down, or has joined the other half.
             Some(TieBreaker::List(list)) => list.first(),
         };
         holder.is_some_and(|h| members.contains(h))

@@ -17,7 +17,7 @@ pub enum TieBreaker {
     Lowest,
     /// The half with the highest configured node id.
     Highest,
-    /// The half with the first of these nodes that is present in either.
+    /// The half with the first of these nodes. The others do not take its place.
     List(Vec<NodeId>),
 }
 

@@ -154,6 +154,16 @@ fn one_half_of_an_even_split_goes_on() {
     }
 }
 
+/// If it did, both halves would have quorum in the end.
+#[test]
+fn the_next_node_of_a_list_does_not_break_ties_in_place_of_a_lost_one() {
+    let r = Rules { tie_breaker: Some(TieBreaker::List(ids(&[3, 1]))), ..rules(4) };
+    let mut all = counters(&r);
+    assert!(together(&mut all, &[1, 2, 3, 4]) && together(&mut all, &[1, 2, 4]));
+    assert!(!together(&mut all, &[1, 2]));
+    assert!(together(&mut all, &[3, 4]), "node 3 was only cut off");
+}
+
 #[test]
 fn the_last_men_stand() {
     let window = Duration::from_secs(10);
