@@ -1,4 +1,4 @@
-//! Nodes whose votes are not expected any longer, with `allow_downscale`, and nodes that only vote.
+//! Nodes whose votes are not expected any longer, with `allow_downscale`; tie breakers; nodes that only vote.
 
 use tests_sim::play;
 
@@ -39,6 +39,20 @@ fn two_of_five_nodes_do_not_go_on_if_the_others_are_lost() {
          at 40s expect node1 quorate
          at 40s power off node3
          at 60s expect node1 without quorum",
+    );
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+#[test]
+fn of_two_halves_the_one_with_the_first_node_of_a_list_goes_on() {
+    let wrong = wrong(
+        "nodes 4\ntie-breaker node3 node1\n",
+        "at 5s partition node1 node2 | node3 node4
+         at 30s expect node3 quorate
+         at 30s expect db running
+         at 30s heal
+         at 80s expect all well
+         at 80s expect 2 fences",
     );
     assert!(wrong.is_empty(), "{wrong:?}");
 }

@@ -2,11 +2,11 @@
 //!
 //! A story begins with a description and a cluster: `nodes COUNT` (default 3), `votes NODE COUNT`,
 //! `votes-only NODE` (it only votes), `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (so
-//! many are always expected), `links COUNT`, `with shop|net|pg|lb` (resources in addition to `vip`,
-//! `temp`, `db` and `web`, which starts after `db`; see `resources.rs`), `with far|guest|bundle` (a remote
-//! or guest node, the latter in a machine or in a container with `app`), `with dumps` (`fence_kdump` in
-//! front of the fence devices), `option NAME=VALUE`. Its steps begin
-//! once that cluster is up and idle:
+//! many are always expected), `tie-breaker NODE...`, `witness`, `links COUNT`,
+//! `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which starts after
+//! `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a machine or
+//! in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
+//! `option NAME=VALUE`. Its steps begin once that cluster is up and idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
 //! - `at SECONDSs expect CLAIM`: an expectation, see [`World::claim`]
@@ -21,6 +21,7 @@ use crm_api::{Request, Response};
 use crm_executor::code;
 use crm_node::Input;
 use membership_base::{Instant, NodeId};
+use membership_quorum::TieBreaker;
 
 use super::far::{FAR, FAR_ID};
 use super::fault::{Fault, duration};
@@ -189,6 +190,7 @@ impl World {
             "wait-for-all",
             "last-man-standing",
             "allow-downscale",
+            "tie-breaker",
             "witness",
             "links",
             "with",
@@ -211,6 +213,10 @@ impl World {
             world.rules.votes_only.insert(id);
         }
         world.rules.expected_votes = world.rules.votes.values().sum();
+        if let Some(names) = find("tie-breaker").first() {
+            let list = names.iter().map(|name| world.named(name)).collect();
+            world.rules.tie_breaker = Some(TieBreaker::List(list));
+        }
         if !find("witness").is_empty() {
             world.rules = votes::with_device(world.rules);
         }
