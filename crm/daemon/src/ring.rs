@@ -324,6 +324,7 @@ impl Prepared {
         };
         let progress = Arc::new(Progress::default());
         let noted = Arc::clone(&progress);
+        let started_with = self.config.clone();
         let report = move |event| match event {
             Event::View(view) => {
                 noted.gathers.store(false, Ordering::Release);
@@ -347,6 +348,9 @@ impl Prepared {
                 names = config.names();
                 for warning in &config.warnings {
                     warn!(%warning, "corosync.conf");
+                }
+                for name in started_with.changes_for_restart(&config) {
+                    warn!("{name} has changed in corosync.conf: restart the daemon to apply it");
                 }
                 sink(RingEvent::Logging(Box::new(config.logging.clone())));
                 let votes_only = config.votes_only();

@@ -95,6 +95,18 @@ impl Config {
         });
         entries.collect()
     }
+
+    /// The settings of this host that differ in `new`, and that a daemon only uses when it starts. They do
+    /// not concern the other nodes, so they are no reason to refuse the rest.
+    pub fn changes_for_restart(&self, new: &Config) -> Vec<&'static str> {
+        let all = [
+            ("system.sched_rr", self.sched_rr != new.sched_rr),
+            ("system.priority", self.nice != new.nice),
+            ("resources.watchdog_device", self.watchdog.device != new.watchdog.device),
+            ("resources.watchdog_timeout", self.watchdog.timeout_s != new.watchdog.timeout_s),
+        ];
+        all.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
+    }
 }
 
 /// What changes for the cluster if `new` replaces `running` on the node `me`.

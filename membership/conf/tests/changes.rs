@@ -60,6 +60,28 @@ fn what_a_running_daemon_keeps_is_refused_with_the_reason() {
     }
 }
 
+#[test]
+fn settings_of_the_host_that_need_a_restart_are_named() {
+    let with = |sections: &str| {
+        let nodes = "nodelist {\nnode {\nnodeid: 1\nring0_addr: one\n}\n}\n";
+        parse(&format!("{nodes}{sections}")).expect("the file is right")
+    };
+    let running = with("");
+    let cases: [(&str, &[&str]); 3] = [
+        ("logging {\ndebug: on\n}\nsystem {\nsched_rr: yes\n}\n", &[]),
+        ("system {\nsched_rr: no\npriority: max\n}\n", &["system.sched_rr", "system.priority"]),
+        (
+            "resources {\nwatchdog_device: /dev/watchdog\nwatchdog_timeout: 9\n}\n",
+            &["resources.watchdog_device", "resources.watchdog_timeout"],
+        ),
+    ];
+    for (sections, names) in cases {
+        let new = with(sections);
+        assert_eq!(running.changes_for_restart(&new), names, "{sections}");
+        assert_eq!(said(&running, &new), "", "nothing is refused");
+    }
+}
+
 /// Members that hear each other, and one order for what they say.
 struct Members {
     all: BTreeMap<NodeId, Agreement>,

@@ -110,4 +110,8 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     cluster.wait("the ring logs to the new file", || {
         cluster.sh("node1", "grep 'configuration has changed' /var/log/pacemaker/new.log").is_ok()
     });
+    change("logging {", "system {\\n    sched_rr: no\\n}\\n&");
+    cluster.wait("the log names what needs a restart", || {
+        cluster.sh("node1", "grep -r 'system.sched_rr has changed' /var/log/pacemaker").is_ok()
+    });
 }
