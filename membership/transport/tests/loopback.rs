@@ -108,7 +108,17 @@ fn three_form_a_ring_agree_on_the_order_and_go_on_without_one() {
     assert!(status.encrypted && status.quorum.quorate);
     assert_eq!(status.quorum.total_votes, 3);
     assert!(status.links[0].peers.iter().all(|(_, _, up)| *up), "{:?}", status.links);
-    assert!(status.cmap.iter().any(|e| e.key == "runtime.members.3.status"));
+    for key in [
+        "runtime.config.totem.consensus",
+        "runtime.members.3.ip",
+        "runtime.members.3.status",
+        "runtime.votequorum.wait_for_all_status",
+        "stats.knet.node2.link0.latency_ave",
+        "stats.srp.mcast_retx",
+        "stats.srp.mtt_rx_token",
+    ] {
+        assert!(status.cmap.iter().any(|e| e.key == key), "{key}");
+    }
 
     ends[2].transport.kill();
     for end in &ends[..2] {
@@ -173,6 +183,26 @@ fn without_a_key_it_does_not_start_unless_encryption_is_off_in_words() {
     let off = format!("{missing}\ncrypto_cipher: none\ncrypto_hash: none");
     let transport = start(&off).unwrap();
     assert!(!transport.status().unwrap().encrypted);
+    transport.leave();
+}
+
+#[test]
+fn without_real_time_priority_the_ring_has_the_configured_one() {
+    // Anybody may lower a priority.
+    let config =
+        membership_conf::Config { sched_rr: false, nice: Some(19), ..config(35_409, 1, "") };
+    let state = tempfile::tempdir().unwrap();
+    let mut options = Options::new(config, state.path().to_owned());
+    options.local = Some("n1".to_owned());
+    options.key = Some(Key::from_bytes((0..=255).collect()));
+    let transport = Transport::start(options, Box::new(|_| {})).unwrap();
+    eventually("its thread has that niceness", || {
+        std::fs::read_dir("/proc/self/task").unwrap().flatten().any(|task| {
+            let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
+            // The 19th field, as proc(5) counts them; the name is the second one.
+            stat.split_once("(ring) ").and_then(|(_, rest)| rest.split(' ').nth(16)) == Some("19")
+        })
+    });
     transport.leave();
 }
 

@@ -73,6 +73,10 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     assert!(log.contains("view") && log.contains(threads), "{log}");
     assert_eq!(run(&format!("stat -c %a {LOG}")).trim(), "640");
 
+    // Whether memory may be locked depends on the limits of the machine.
+    let locked = run("grep VmLck /proc/$(pidof -s systole)/status");
+    assert_eq!(locked.contains(" 0 kB"), log.contains("swapping may delay"), "{locked}{log}");
+
     // What agents complain about.
     cluster.must("node1", "resource create r ocf:systole:noisy passwd=sesame");
     let complaint = "r start: line 7: foo: not found, with \\*\\*\\*";
