@@ -7,8 +7,8 @@ use std::time::Duration;
 use membership_base::{Instant, NodeId};
 use membership_qdevice::server::{ConnectionId, Effect, Input, Server, Settings};
 use membership_qdevice::wire::{
-    Algorithm, ErrorCode, Frame, Heuristics, Init, List, Message, Reader, RingId, TieBreaker, Tls,
-    Vote,
+    Algorithm, Changes, ErrorCode, Frame, Heuristics, Init, List, Message, Reader, RingId,
+    TieBreaker, Tls, Vote,
 };
 
 const NOW: Instant = Instant(1);
@@ -153,4 +153,31 @@ fn a_node_gets_no_vote_before_it_has_said_who_its_members_are() {
     };
     assert_eq!(alone(1), [1]);
     assert!(alone(2).contains(&2));
+}
+
+#[test]
+fn the_half_that_has_the_vote_keeps_it_only_if_the_nodes_ask_for_that() {
+    for (keep, loser) in [(true, 1), (false, 2)] {
+        let mut server = Server::new(SETTINGS, NOW);
+        for n in [1, 2] {
+            let init = Init { node: NodeId(n), ..INIT };
+            assert_eq!(join(&mut server, n.into(), "c", init), ErrorCode::NONE);
+            let changes = Changes { heartbeat_ms: None, keep_active: Some(keep) };
+            send(&mut server, n.into(), Message::SetOption(changes));
+            let list = List::Config { initial: true, version: None };
+            let nodes = vec![(NodeId(1), None), (NodeId(2), None)];
+            send(&mut server, n.into(), Message::NodeList { list, nodes });
+        }
+        // Who is told this vote once a node has said that it is alone.
+        let mut alone = |n: u32, wanted: Vote| -> Vec<u64> {
+            let nodes = vec![(NodeId(n), None)];
+            let ring = RingId { node: NodeId(n), seq: 5 };
+            let list = List::Membership { ring, heuristics: Heuristics::Undefined };
+            let (mut sent, _) = send(&mut server, n.into(), Message::NodeList { list, nodes });
+            sent.retain(|(_, m)| matches!(m, Message::VoteInfo { vote, .. } if *vote == wanted));
+            sent.into_iter().map(|(to, _)| to).collect()
+        };
+        assert_eq!(alone(2, Vote::Ack), [2]);
+        assert_eq!(alone(1, Vote::Nack), [loser], "the tie breaker is node 1");
+    }
 }
