@@ -146,8 +146,11 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
     let stored = |text: &str| {
         cluster.wait(text, || cluster.sh("node1", CONF).unwrap().contains(text));
     };
-    // Not waited for: Debian's `corosync-qnetd` sometimes crashes when both nodes connect again at once.
     stored("timeout: 5000");
+    cluster.wait("both nodes are connected with the new timeout", || {
+        let list = cluster.sh(CLIENT, "corosync-qnetd-tool -p /run/qnetd/sock -l -v");
+        list.is_ok_and(|list| list.matches("HB interval:\t\t4000ms").count() == 2)
+    });
 
     cluster.must("node2", "quorum device remove");
     stored("two_node: 1");
