@@ -46,12 +46,10 @@ fn list(lab: &Lab) -> String {
     lab.sh(CLIENT, "corosync-qnetd-tool -l -v").unwrap_or_default()
 }
 
-#[test]
-fn clusters_of_corosync_use_the_witness() {
-    if !asked_for() {
-        return;
-    }
-    let lab = builder("witness-server", "tls: off").build().unwrap();
+/// The nodes lose each other, and the one with the id `first` gets the vote. Then it loses its power, and the
+/// other one gets it.
+fn split_and_lose(name: &str, net: &str, [first, second]: [u32; 2]) {
+    let lab = builder(name, net).build().unwrap();
     start_witness(&lab, "off");
     lab.power_on_nodes().unwrap();
     let both = || quorate(&lab, "node1") && quorate(&lab, "node2");
@@ -60,20 +58,39 @@ fn clusters_of_corosync_use_the_witness() {
     });
     lab.wait_until(PATIENCE, "both are quorate", both);
 
+    let [winner, loser] = [first, second].map(|id| format!("node{id}"));
     lab.lose_one_way("node2", "node1").unwrap();
     lab.lose_one_way("node1", "node2").unwrap();
-    lab.wait_until(PATIENCE, "node2 has lost quorum", || !quorate(&lab, "node2"));
-    lab.wait_until(PATIENCE, "node1 has it", || quorate(&lab, "node1"));
+    lab.wait_until(PATIENCE, "the second node has lost quorum", || !quorate(&lab, &loser));
+    lab.wait_until(PATIENCE, "the first one has it", || quorate(&lab, &winner));
     lab.lose_nothing("node1").unwrap();
     lab.lose_nothing("node2").unwrap();
     lab.wait_until(PATIENCE, "both are quorate", both);
 
-    lab.power_off("node1").unwrap();
-    lab.wait_until(PATIENCE, "node2 alone has the vote", || {
+    lab.power_off(&winner).unwrap();
+    lab.wait_until(PATIENCE, "the second node alone has the vote", || {
         let list = list(&lab);
-        list.contains("Vote:\t\t\tACK") && !list.contains("Node ID 1:")
+        list.contains("Vote:\t\t\tACK") && !list.contains(&format!("Node ID {first}:"))
     });
-    lab.wait_until(PATIENCE, "node2 alone is quorate", || quorate(&lab, "node2"));
+    lab.wait_until(PATIENCE, "it is quorate alone", || quorate(&lab, &loser));
+}
+
+#[test]
+fn clusters_of_corosync_use_the_witness() {
+    if !asked_for() {
+        return;
+    }
+    split_and_lose("witness-server", "tls: off", [1, 2]);
+}
+
+#[test]
+#[ignore = "takes half a minute, and what it tests rarely changes"]
+fn clusters_of_corosync_use_the_witness_with_lms_and_another_tie_breaker() {
+    if !asked_for() {
+        return;
+    }
+    let net = "tls: off\n      algorithm: lms\n      tie_breaker: highest";
+    split_and_lose("witness-last", net, [2, 1]);
 }
 
 #[test]
