@@ -184,6 +184,21 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
     wait_links(&["10.77.0.", "fd77::"]);
     change("s/ring1_addr: fd77::/ring1_addr: 10.77.1.10/");
     wait_links(&["10.77.0.", "10.77.1."]);
+    let wait_used = |expected: &[u64]| {
+        cluster.wait(&format!("links {expected:?} are used"), || {
+            all.iter().all(|node| {
+                let used = cluster.links(node).into_iter().filter(|link| link.2);
+                used.map(|link| link.0).eq(expected.iter().flat_map(|link| [*link; 2]))
+            })
+        });
+    };
+    change("s/version: 2/&\\n link_mode: active/");
+    wait_used(&[0, 1]);
+    let prefer = "interface {\\n  linknumber: 1\\n  knet_link_priority: 9\\n }";
+    change(&format!("s/link_mode: active/link_mode: passive\\n {prefer}/"));
+    wait_used(&[1]);
+    change("s/link_mode: passive/link_mode: rr/");
+    wait_used(&[0, 1]);
     cluster.must("node2", "cluster link remove 0");
     wait_links(&["10.77.1."]);
 
@@ -192,6 +207,10 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
     for line in ["Expected votes:   4", "Total votes:      4", "Quorum:           3"] {
         assert!(votes.contains(line), "{votes}");
     }
+    change("s/provider: corosync_votequorum/&\\n expected_votes: 5/");
+    cluster.wait("five votes are expected", || {
+        cluster.sh("node2", "corosync-quorumtool -s").unwrap().contains("Expected votes:   5")
+    });
     change("s/version: 2/&\\n token: 10000\\n heartbeat_suspect: 400/");
     let token = "corosync-cmapctl -g runtime.config.totem.token";
     assert!(cluster.sh("node3", token).unwrap().ends_with("= 10650\n"));
