@@ -141,8 +141,12 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
     cluster.must("node4", "cluster stop");
     wait_members(&cluster, &["node1", "node2", "node3"]);
     let has_node4 = || cluster.sh("node3", "cibadmin -Q").unwrap().contains("uname=\"node4\"");
+    let has_rack = || cluster.sh("node1", "cibadmin -Q").unwrap().contains("name=\"rack\"");
+    cluster.sh("node1", "crm_attribute --type nodes --node node4 --name rack --update 7").unwrap();
+    assert!(has_rack());
     cluster.sh("node1", "crm_node -R node4 --force").unwrap();
     cluster.wait("it is in the CIB again", has_node4);
+    assert!(!has_rack(), "what was known about it is gone");
     cluster.must("node1", "cluster reload");
     cluster.wait("it is gone from the CIB", || !has_node4());
     cluster.settle_on(&["node1", "node2", "node3"]);
