@@ -1,5 +1,5 @@
-//! A node that stops responding and returns in time, as operators and clients see it. Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! A node that stops responding and returns in time, and one that is off, as operators and clients see
+//! it. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
 use std::net::Ipv4Addr;
 use std::time::Instant;
@@ -47,5 +47,19 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
         // A busy machine may have paused it before, too.
         assert!(told.contains(&story), "{told}");
     }
-    assert_eq!(cluster.owners(&watch), [owner]);
+    assert_eq!(cluster.owners(&watch), [owner.as_str()]);
+
+    // With evidence, nobody waits. The node stays away, so that all verbs tell of it.
+    cluster.must(&other, "property set stonith-action=off");
+    cluster.settle();
+    cluster.power_off(&owner).unwrap();
+    let evidence = "its fence device said that it was off";
+    for verb in ["status", "explain vip", "membership", "history list"] {
+        cluster.wait(&format!("'{verb}' says who has decided, and why"), || {
+            let tells = |line: &str| line.contains(" gave it up after ") && line.contains(evidence);
+            cluster.ok(&other, verb).is_ok_and(|text| text.lines().any(tells))
+        });
+    }
+    let logged = format!("nobody waits for {owner} any longer: {evidence}");
+    cluster.wait("the log says so", || cluster.consoles().contains(&logged));
 }
