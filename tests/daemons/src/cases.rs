@@ -57,22 +57,10 @@ pub(crate) struct Pattern {
 }
 
 impl Case {
-    /// Without systemd, nothing can be done with its units but to register them. The original suite
-    /// leaves such steps out as well.
-    fn leave_systemd_out(&mut self) {
-        let registers = |step: &Step| step.command.contains("-C systemd");
-        let resource = |step: &Step| {
-            let mut words = step.command.split_whitespace().skip_while(|word| *word != "-r");
-            words.nth(1).map(str::to_owned)
-        };
-        let units: Vec<String> =
-            self.steps.iter().filter(|step| registers(step)).filter_map(resource).collect();
-        let about = |step: &Step, unit: &String| {
-            let executes = step.command.contains("-c exec") || step.command.contains("-c cancel");
-            let awaits = step.command.contains("event_type:exec_complete");
-            (executes || awaits) && step.command.contains(&format!("rsc_id:{unit} "))
-        };
-        self.steps.retain(|step| !units.iter().any(|unit| about(step, unit)));
+    /// Whether one of its resources is a unit of systemd.
+    pub(crate) fn needs_systemd(&self) -> bool {
+        let words = ["-c register_rsc", "-C systemd"];
+        self.steps.iter().any(|step| words.iter().all(|words| step.command.contains(words)))
     }
 
     /// A guess how long it takes: steps that wait for something that does not happen.
@@ -89,7 +77,6 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Case>> {
     let mut cases = Vec::new();
     for suite in file.suites {
         for mut case in suite.tests {
-            case.leave_systemd_out();
             case.name = format!("{}/{}", suite.name, case.name);
             case.suite.clone_from(&suite.name);
             cases.push(case);

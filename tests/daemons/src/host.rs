@@ -1,12 +1,15 @@
 //! What a case finds on its host.
 
+use std::ffi::OsString;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use nix::mount::{MsFlags, mount};
+use tests_lab::{Bmc, Lab};
 
 /// Where the mock agents are: a folder in which fence agents are looked for.
 const AGENTS: &str = "/usr/local/sbin";
@@ -19,8 +22,18 @@ const FENCE: (&str, &[&str]) = (
 /// The folder of init scripts, and the only one in it.
 const INIT: (&str, &str, &str) = ("/etc/init.d", "LSBDummy", include_str!("../agents/LSBDummy"));
 
-/// A template of systemd's units, which is only listed.
-const UNIT: (&str, &str) = ("/run/systemd/system", "pacemaker-cts-dummyd@.service");
+/// The name of the mock unit, a template, and its text. Cases kill its process by that name.
+const UNIT: (&str, &str) = (
+    "pacemaker-cts-dummyd@.service",
+    "[Service]\nExecStart=@/bin/sleep pacemaker-cts-dummyd infinity\n",
+);
+/// Where that unit is on a host without systemd, for cases that only list it.
+const UNITS: &str = "/run/systemd/system";
+
+/// Runs its arguments once systemd has started everything.
+const AFTER_BOOT: &str = "until systemctl --quiet is-active multi-user.target 2>/dev/null; do sleep 0.1; done; exec \"$@\"";
+/// How long a case may take on a host with systemd, its boot included.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Makes links to the binary under the names of all tools and daemons, and writes the schemas.
 pub(crate) fn link_tools(systole: &Path, folder: &Path) -> anyhow::Result<()> {
@@ -37,17 +50,37 @@ pub(crate) fn link_tools(systole: &Path, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gives this process, which has mounts of its own, an empty `/run` and the agents of the cases.
-pub(crate) fn prepare() -> anyhow::Result<()> {
-    for folder in ["/run", AGENTS, INIT.0] {
-        mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), None::<&str>)
-            .with_context(|| format!("cannot mount anything at {folder}"))?;
+/// Runs a command on a new host whose process 1 is systemd; returns whether it succeeded, and what it
+/// printed.
+pub(crate) fn run_with_systemd(words: &[OsString]) -> anyhow::Result<(bool, String)> {
+    let lab = Lab::builder("daemons", 1).bmc(Bmc::None).only_systemd();
+    let lab = lab.unit(UNIT.0, UNIT.1).build()?;
+    lab.power_on_nodes()?;
+    let mut command = ["sh", "-c", AFTER_BOOT, "sh"].map(OsString::from).to_vec();
+    command.extend_from_slice(words);
+    let done = lab.exec(&lab.nodes()[0], &command, PATIENCE)?;
+    Ok((done.success(), done.stdout + &done.stderr))
+}
+
+/// Gives this process, which has mounts of its own, the agents of the cases, and an empty `/run` unless
+/// systemd uses that.
+pub(crate) fn prepare(has_systemd: bool) -> anyhow::Result<()> {
+    if !has_systemd {
+        cover("/run")?;
+        fs::create_dir_all(UNITS)?;
+        fs::write(Path::new(UNITS).join(UNIT.0), UNIT.1)?;
     }
+    cover(AGENTS)?;
+    cover(INIT.0)?;
     let (script, names) = FENCE;
     names.iter().try_for_each(|name| write_script(AGENTS, name, script))?;
-    write_script(INIT.0, INIT.1, INIT.2)?;
-    fs::create_dir_all(UNIT.0)?;
-    Ok(fs::write(Path::new(UNIT.0).join(UNIT.1), "[Service]\nExecStart=/bin/true\n")?)
+    write_script(INIT.0, INIT.1, INIT.2)
+}
+
+/// Puts an empty folder in the place of one.
+fn cover(folder: &str) -> anyhow::Result<()> {
+    mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), None::<&str>)
+        .with_context(|| format!("cannot mount anything at {folder}"))
 }
 
 fn write_script(folder: &str, name: &str, script: &str) -> anyhow::Result<()> {

@@ -2,7 +2,8 @@
 //! others): `tests-daemons --cases FILE --systole BINARY [--omit FILE] [--json FILE] [CASE…]`.
 //!
 //! The cases mostly wait, so many run at the same time. Each has its own mounts and processes
-//! (`unshare(1)`, as root): its own `/run`, mock agents, and nothing that outlives it.
+//! (`unshare(1)`, as root): its own `/run`, mock agents, and nothing that outlives it. One that uses
+//! units of systemd gets a host of the lab, whose process 1 is systemd.
 
 #![forbid(unsafe_code)]
 
@@ -10,6 +11,7 @@ mod cases;
 mod host;
 mod run;
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Mutex;
@@ -52,7 +54,8 @@ impl Options {
             *place = Some(PathBuf::from(words.next().with_context(|| format!("{word} what?"))?));
         }
         let systole = systole.context("--systole is missing")?.canonicalize()?;
-        Ok(Options { cases: cases.context("--cases is missing")?, systole, omit, json, only })
+        let cases = cases.context("--cases is missing")?.canonicalize()?;
+        Ok(Options { cases, systole, omit, json, only })
     }
 }
 
@@ -77,7 +80,7 @@ fn inside(words: &[String]) -> anyhow::Result<bool> {
     let [cases, tools, name] = words else { bail!("these are not the words of a case") };
     let all = read(Path::new(cases))?;
     let case = all.iter().find(|case| case.name == *name).context("there is no such case")?;
-    host::prepare()?;
+    host::prepare(case.needs_systemd())?;
     let problems = run::run(case, Path::new(tools))?;
     problems.iter().for_each(|problem| println!("{problem}"));
     Ok(problems.is_empty())
@@ -128,10 +131,19 @@ fn run_all(options: &Options) -> anyhow::Result<bool> {
 
 /// Runs one case in namespaces of its own; returns whether it passed, and what it printed.
 fn run_one(options: &Options, tools: &Path, case: &Case) -> anyhow::Result<(bool, String)> {
+    let words: [OsString; 5] = [
+        std::env::current_exe()?.into(),
+        INSIDE.into(),
+        options.cases.clone().into(),
+        tools.into(),
+        case.name.clone().into(),
+    ];
+    if case.needs_systemd() {
+        return host::run_with_systemd(&words);
+    }
     let namespaces = ["--mount", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"];
     let mut command = Command::new("unshare");
-    command.args(namespaces).arg(std::env::current_exe()?).arg(INSIDE);
-    command.arg(&options.cases).arg(tools).arg(&case.name);
+    command.args(namespaces).args(words);
     let done = command.stdin(Stdio::null()).output().context("cannot run unshare")?;
     let text = [done.stdout, done.stderr].concat();
     Ok((done.status.success(), String::from_utf8_lossy(&text).into_owned()))

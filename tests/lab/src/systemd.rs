@@ -87,10 +87,15 @@ impl LabBuilder {
              StandardError=append:/run/console\nExecStart=\nExecStart={} daemon\n",
             systole().display()
         );
-        self.boot(BOOT)
+        self.only_systemd()
             .unit("systole.service", SYSTOLE)
             .unit("systole.service.d/lab.conf", &daemon)
             .link(format!("{UNITS}/multi-user.target.wants/systole.service"), "../systole.service")
+    }
+
+    /// Runs systemd as process 1 of the hosts, without the cluster daemon.
+    pub fn only_systemd(self) -> Self {
+        self.boot(BOOT)
     }
 
     /// Runs systemd as process 1 of hosts on which packages can be installed and removed. They have
