@@ -27,16 +27,8 @@ pub(crate) fn read() -> Environment {
 
 /// Whether this node joins in standby; `None` to leave that as it is.
 pub(crate) fn start_standby(environment: &Environment) -> Option<bool> {
-    let state = environment.get("PCMK_node_start_state").unwrap_or("default");
-    match &*state.to_ascii_lowercase() {
-        "standby" => Some(true),
-        "online" => Some(false),
-        "default" => None,
-        _ => {
-            warn!("PCMK_node_start_state is '{state}': write default, online or standby");
-            None
-        }
-    }
+    let state = environment.word("PCMK_node_start_state").filter(|state| *state != "default");
+    state.map(|state| state == "standby")
 }
 
 /// The PAM service that checks passwords unless another one is configured.
@@ -49,21 +41,13 @@ pub(crate) fn pam_service(environment: &Environment) -> &str {
 
 /// The port of remote nodes for which no other one is configured.
 pub(crate) fn remote_port(environment: &Environment) -> u16 {
-    let Some(text) = environment.get("PCMK_remote_port") else { return crm_remote::PORT };
-    text.trim().parse().ok().filter(|port| *port > 0).unwrap_or_else(|| {
-        warn!("PCMK_remote_port is '{text}', which is not a port: {} is used", crm_remote::PORT);
-        crm_remote::PORT
-    })
+    let port = environment.get("PCMK_remote_port").and_then(|text| text.trim().parse().ok());
+    port.filter(|port| *port > 0).unwrap_or(crm_remote::PORT)
 }
 
 /// How many operations may run on this node at a time, if it has a limit of its own.
 pub(crate) fn action_limit(environment: &Environment) -> Option<u32> {
-    let text = environment.get("PCMK_node_action_limit")?;
-    let limit = text.trim().parse().ok();
-    if limit.is_none() {
-        warn!("PCMK_node_action_limit is '{text}', which is not a number: it has no effect");
-    }
-    limit
+    environment.get("PCMK_node_action_limit")?.trim().parse().ok()
 }
 
 #[cfg(test)]

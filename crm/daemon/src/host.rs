@@ -66,7 +66,7 @@ pub(crate) fn panic(
     log: &Log,
     before_crash: impl FnOnce(),
 ) -> nix::Error {
-    let action = environment.get("PCMK_panic_action");
+    let action = environment.word("PCMK_panic_action");
     if action.is_some_and(|action| action.starts_with("sync-")) {
         // The last lines are those that say why.
         log.finish();
@@ -77,8 +77,9 @@ pub(crate) fn panic(
 
 /// With SBD, its setting counts unless there is another one.
 fn on_panic(environment: &Environment) -> Fence {
-    match environment.get("PCMK_panic_action") {
+    match environment.word("PCMK_panic_action") {
         Some(action) if action.ends_with("crash") => Fence::Crashdump,
+        Some(action) if action.ends_with("off") => Fence::Off,
         Some(_) => Fence::Reset,
         // What is wrong with it was said at the start.
         None => TimeoutAction::configured(environment).map_or(Fence::Reset, |action| action.fence),
@@ -171,6 +172,9 @@ mod tests {
         assert_eq!(sbd("explode"), (None, Fence::Reset));
         let both = action("SBD_TIMEOUT_ACTION=off\nPCMK_panic_action=sync-crash");
         assert_eq!(both, (Some((true, Fence::Off)), Fence::Crashdump));
+        let ends = ["off", "Sync-Off", "sync-reboot", "halt"]
+            .map(|value| action(&format!("PCMK_panic_action={value}")).1);
+        assert_eq!(ends, [Fence::Off, Fence::Off, Fence::Reset, Fence::Reset]);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cib_model::parse_bool;
+
 /// Where the files are, by distribution; those that exist are read in this order, and the last
 /// value of a name counts.
 pub const FILES: [&str; 4] = [
@@ -21,18 +23,97 @@ pub struct Variable {
     pub about: &'static str,
     /// Why it has no effect; `None` if it is in force.
     pub idle: Option<&'static str>,
+    pub(crate) values: Values,
+}
+
+/// The values of a variable.
+#[derive(Clone, Copy)]
+pub(crate) enum Values {
+    Any,
+    Bool,
+    Count,
+    Seconds,
+    Port,
+    /// The permissions of a log file.
+    Mode,
+    OneOf(&'static [&'static str]),
+}
+
+/// The permissions that a log file has at most.
+pub const LOG_MODE_MAX: u32 = 0o640;
+
+impl Values {
+    /// Their type, in the words of agents' metadata.
+    pub(crate) fn kind(self) -> &'static str {
+        match self {
+            Values::Any | Values::Mode => "string",
+            Values::Bool => "boolean",
+            Values::Count | Values::Port => "integer",
+            Values::Seconds => "duration",
+            Values::OneOf(_) => "select",
+        }
+    }
+
+    pub(crate) fn choices(self) -> &'static [&'static str] {
+        match self {
+            Values::OneOf(words) => words,
+            _ => &[],
+        }
+    }
+
+    fn word(self, value: &str) -> Option<&'static str> {
+        self.choices().iter().copied().find(|word| word.eq_ignore_ascii_case(value))
+    }
+
+    /// What the value has to be, if it is not.
+    fn objection(self, value: &str) -> Option<String> {
+        let (is_valid, wanted) = match self {
+            Values::Any => return None,
+            Values::Bool => (parse_bool(value).is_some(), "yes or no".to_owned()),
+            Values::Count | Values::Seconds => {
+                (value.trim().parse::<u32>().is_ok(), "a number that is not negative".to_owned())
+            }
+            Values::Port => {
+                let is_port = value.trim().parse::<u16>().is_ok_and(|port| port > 0);
+                (is_port, "a number from 1 to 65535".to_owned())
+            }
+            Values::Mode => {
+                let is_strict = |mode: u32| mode & !LOG_MODE_MAX == 0;
+                let is_valid = u32::from_str_radix(value, 8).is_ok_and(is_strict);
+                (is_valid, format!("0{LOG_MODE_MAX:o} or stricter"))
+            }
+            Values::OneOf(words) => {
+                (self.word(value).is_some(), format!("one of {}", words.join(", ")))
+            }
+        };
+        (!is_valid).then_some(wanted)
+    }
 }
 
 const fn variable(name: &'static str, default: &'static str, about: &'static str) -> Variable {
     let default = if default.is_empty() { None } else { Some(default) };
-    Variable { name, default, about, idle: None }
+    Variable { name, default, about, idle: None, values: Values::Any }
 }
 
 impl Variable {
+    const fn with(self, values: Values) -> Variable {
+        Variable { values, ..self }
+    }
+
     const fn idle(self, why: &'static str) -> Variable {
         Variable { idle: Some(why), ..self }
     }
 }
+
+const FACILITIES: Values = Values::OneOf(&[
+    "none", "daemon", "user", "local0", "local1", "local2", "local3", "local4", "local5", "local6",
+    "local7",
+]);
+const PRIORITIES: Values = Values::OneOf(&[
+    "emerg", "alert", "crit", "error", "err", "warning", "notice", "info", "debug",
+]);
+const PANIC_ACTIONS: Values =
+    Values::OneOf(&["reboot", "off", "crash", "sync-reboot", "sync-off", "sync-crash"]);
 
 const OWN_SBD: &str = "the cluster's daemon watches the disks itself";
 const NO_PLACES: &str = "set SYSTOLE_LOG to a filter, such as 'crm_daemon=debug'";
@@ -50,31 +131,39 @@ pub const VARIABLES: &[Variable] = &[
         "PCMK_logfile_mode",
         "0640",
         "The permissions of that file; only stricter ones are possible",
-    ),
+    )
+    .with(Values::Mode),
     variable(
         "PCMK_logfacility",
         "daemon",
         "The facility of messages in the system log; none for none there",
-    ),
-    variable("PCMK_logpriority", "notice", "The least important messages for the system log"),
+    )
+    .with(FACILITIES),
+    variable("PCMK_logpriority", "notice", "The least important messages for the system log")
+        .with(PRIORITIES),
     variable("PCMK_debug", "no", "Whether to log details as well"),
-    variable("PCMK_stderr", "", "Whether to log to the standard error"),
+    variable("PCMK_stderr", "", "Whether to log to the standard error").with(Values::Bool),
     variable(
         "PCMK_panic_action",
         "reboot",
-        "What fencing-reaction=panic does: reboot, crash, sync-reboot or sync-crash",
-    ),
-    variable("PCMK_fail_fast", "no", "Whether to restart the host if the daemon crashes"),
+        "How a node takes its host down, as for fencing-reaction=panic; with sync-, files are \
+         written before",
+    )
+    .with(PANIC_ACTIONS),
+    variable("PCMK_fail_fast", "no", "Whether to restart the host if the daemon crashes")
+        .with(Values::Bool),
     variable(
         "PCMK_node_start_state",
         "default",
-        "How the node joins: standby, online, or default for the state that it had",
-    ),
+        "The state in which the node joins; by default the one that it had",
+    )
+    .with(Values::OneOf(&["default", "online", "standby"])),
     variable(
         "PCMK_node_action_limit",
         "",
         "How many actions may run at a time on this node, instead of node-action-limit",
-    ),
+    )
+    .with(Values::Count),
     variable("PCMK_shutdown_delay", "", "How long to wait before the last daemon ends")
         .idle("there is only one daemon"),
     variable("PCMK_cluster_type", "corosync", "Messaging and membership layer")
@@ -85,7 +174,8 @@ pub const VARIABLES: &[Variable] = &[
         "PCMK_remote_port",
         "3121",
         "The port of remote nodes whose resource does not set one",
-    ),
+    )
+    .with(Values::Port),
     variable("PCMK_remote_pid1", "default", "What a remote daemon does as the first process")
         .idle("it does what is needed if it is the first one"),
     variable("PCMK_remote_schema_directory", "", "The schemas of remote nodes")
@@ -105,7 +195,8 @@ pub const VARIABLES: &[Variable] = &[
     variable("PCMK_cib_authkey_location", "", "A key for remote-tls-port")
         .idle("certificates are used instead: see PCMK_ca_file"),
     variable("PCMK_tls_priorities", "", "Ciphers for remote nodes, as a GnuTLS priority string"),
-    variable("PCMK_dh_min_bits", "0", "The shortest prime that a remote node may use"),
+    variable("PCMK_dh_min_bits", "0", "The shortest prime that a remote node may use")
+        .with(Values::Count),
     variable("PCMK_dh_max_bits", "0", "The longest prime for connections from other hosts")
         .idle("primes that are known to be sound are used"),
     variable("CIB_pam_service", "login", "The PAM service for users from other hosts"),
@@ -129,7 +220,8 @@ pub const VARIABLES: &[Variable] = &[
     variable("SBD_DELAY_START", "no", "How long SBD delays the start")
         .idle("a node that is back while it is being fenced is recognized"),
     variable("SBD_WATCHDOG_DEV", "", "The watchdog that restarts the host if this node hangs"),
-    variable("SBD_WATCHDOG_TIMEOUT", "5", "After how many seconds the watchdog does so"),
+    variable("SBD_WATCHDOG_TIMEOUT", "5", "After how many seconds the watchdog does so")
+        .with(Values::Seconds),
     variable(
         "SBD_TIMEOUT_ACTION",
         "flush,reboot",
@@ -176,6 +268,12 @@ impl Environment {
         cib_model::is_true(self.get(name))
     }
 
+    /// The value of a variable with words to choose from, as the table spells it; `None` if it is not
+    /// set, or to something else.
+    pub fn word(&self, name: &str) -> Option<&'static str> {
+        VARIABLES.iter().find(|variable| variable.name == name)?.values.word(self.get(name)?)
+    }
+
     /// What is set and has no effect, each with the reason. Variables of other programs are not
     /// mentioned.
     pub fn without_effect(&self) -> Vec<String> {
@@ -184,7 +282,15 @@ impl Environment {
             let known = VARIABLES.iter().find(|v| v.name == name);
             let why = match known {
                 Some(v) if v.default.is_some_and(|d| d.eq_ignore_ascii_case(value)) => continue,
-                Some(Variable { idle: None, .. }) => continue,
+                Some(Variable { idle: None, values, .. }) => {
+                    found.extend(values.objection(value).map(|wanted| {
+                        format!(
+                            "{name}={value} in the environment file has no effect: it has to be \
+                             {wanted}"
+                        )
+                    }));
+                    continue;
+                }
                 Some(Variable { idle: Some(why), .. }) => why,
                 None if name.starts_with("PCMK_") || name.starts_with("SBD_") => {
                     "there is no such variable"
@@ -247,5 +353,27 @@ mod tests {
             found.set(name, "/x.pem");
         }
         assert!(found.without_effect().is_empty());
+    }
+
+    #[test]
+    fn a_value_that_is_not_understood_is_named_with_those_that_are() {
+        for (name, good, bad, wanted) in [
+            ("PCMK_panic_action", "Sync-Off", "halt", "one of reboot, off, crash"),
+            ("PCMK_logpriority", "error", "loud", "one of emerg"),
+            ("PCMK_logfacility", "local3", "mail", "one of none"),
+            ("PCMK_node_start_state", "standby", "offline", "one of default"),
+            ("PCMK_fail_fast", "true", "maybe", "yes or no"),
+            ("PCMK_node_action_limit", "0", "-1", "a number that is not negative"),
+            ("PCMK_remote_port", "3122", "0", "a number from 1 to 65535"),
+            ("PCMK_logfile_mode", "0600", "0666", "0640 or stricter"),
+        ] {
+            let mut found = Environment::default();
+            found.set(name, good);
+            assert_eq!(found.without_effect(), [""; 0]);
+            found.set(name, bad);
+            let [told] = &found.without_effect()[..] else { panic!("{name} has to be named") };
+            assert!(told.starts_with(&format!("{name}={bad} ")) && told.contains(wanted), "{told}");
+            assert_eq!(found.word(name), None);
+        }
     }
 }

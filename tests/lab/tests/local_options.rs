@@ -1,11 +1,26 @@
 //! What the environment file of a node says about that node. Runs only in the end-to-end run
 //! (`SYSTOLE_E2E=1`, as root).
 
+use std::time::Duration;
+
 use nix::sys::signal::Signal;
 use tests_lab::{Cluster, asked_for};
 
 /// The file that packages install.
 const LOGROTATE: &str = include_str!("../../../cli/systole/logrotate/systole");
+
+/// Kills the daemon of a node and starts another one; returns the name space of its process ids.
+fn crash(cluster: &Cluster, node: &str) -> String {
+    // A host of the lab has process ids of its own, so it can be restarted without this machine.
+    let own = std::fs::read_link("/proc/self/ns/pid").unwrap();
+    let of_host = cluster.sh(node, "readlink /proc/self/ns/pid").unwrap();
+    assert_ne!(of_host.trim(), own.to_string_lossy());
+    // It may just be starting an agent, in a process that still has its name.
+    assert!(cluster.signal(node, "systole daemon", Signal::SIGKILL).unwrap() > 0);
+    // As systemd would.
+    cluster.spawn(node, &["systole", "daemon"]).unwrap();
+    of_host
+}
 
 #[test]
 fn the_log_is_rotated_and_goes_on_in_a_new_file() {
@@ -45,18 +60,25 @@ fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
     cluster.must("node1", "node unstandby node2");
     cluster.wait("it runs", || places().contains("is running on: node2"));
 
-    // A host of the lab has process ids of its own, so it can be restarted without this machine.
-    let own = std::fs::read_link("/proc/self/ns/pid").unwrap();
-    let of_host = cluster.sh("node2", "readlink /proc/self/ns/pid").unwrap();
-    assert_ne!(of_host.trim(), own.to_string_lossy());
-    // It may just be starting an agent, in a process that still has its name.
-    assert!(cluster.signal("node2", "systole daemon", Signal::SIGKILL).unwrap() > 0);
-    // As systemd would.
-    cluster.spawn("node2", &["systole", "daemon"]).unwrap();
+    let of_host = crash(&cluster, "node2");
     // It may be up again at once, with a new name space.
     let is_another = || {
         let name_space = cluster.sh("node2", "readlink /proc/self/ns/pid");
         name_space.is_ok_and(|name_space| name_space != of_host)
     };
     cluster.wait("the host goes down", || !cluster.is_on("node2").unwrap() || is_another());
+}
+
+#[test]
+fn a_node_that_takes_its_host_down_can_leave_it_off() {
+    if !asked_for() {
+        return;
+    }
+    let lab = Cluster::lab("panic", 1).env("PCMK_fail_fast", "yes").env("PCMK_panic_action", "off");
+    let cluster = Cluster::start_lab(lab.build().unwrap());
+    let boots = || cluster.power_log().events().iter().filter(|event| event.on).count();
+    let before = boots();
+    crash(&cluster, "node1");
+    cluster.wait("the host goes down", || !cluster.is_on("node1").unwrap() || boots() > before);
+    cluster.stays(Duration::from_secs(2), "it does not start again", || boots() == before);
 }

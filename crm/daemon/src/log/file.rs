@@ -6,13 +6,11 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crm_settings::environment::LOG_MODE_MAX;
 use tracing::{info, warn};
 
 use super::output::Output;
 use crate::folder::Folder;
-
-/// Nobody else may get more rights to a log.
-const MODE_MAX: u32 = 0o640;
 
 /// How often to check whether the file still has its name.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -50,7 +48,7 @@ struct Appender {
 
 impl Appender {
     fn new(path: PathBuf, mode: u32) -> Appender {
-        let mode = mode & MODE_MAX;
+        let mode = mode & LOG_MODE_MAX;
         Appender { path, mode, file: None, checked: Instant::now(), fails: false }
     }
 
@@ -112,8 +110,8 @@ fn open(path: &Path, mode: u32) -> io::Result<File> {
         return Err(refused("it is not an ordinary file, or has further names"));
     }
     let rights = metadata.permissions().mode() & 0o7777;
-    if rights & !MODE_MAX != 0 {
-        file.set_permissions(Permissions::from_mode(rights & MODE_MAX))?;
+    if rights & !LOG_MODE_MAX != 0 {
+        file.set_permissions(Permissions::from_mode(rights & LOG_MODE_MAX))?;
     }
     Ok(file)
 }
@@ -132,7 +130,7 @@ mod tests {
         let mut log = Appender::new(path.clone(), 0o666);
         assert!(log.write(b"a\n"));
         let mode = fs::metadata(&path).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode & !MODE_MAX, 0, "{mode:o}");
+        assert_eq!(mode & !LOG_MODE_MAX, 0, "{mode:o}");
         let later = |log: &mut Appender| log.checked -= CHECKED_EVERY;
         later(&mut log);
         assert!(log.write(b"b\n"));
@@ -160,13 +158,13 @@ mod tests {
             ["victim", "link", "name", "open"].map(|name| dir.path().join(name));
         fs::write(&victim, "untouched").unwrap();
         symlink(&victim, &link).unwrap();
-        assert!(open(&link, MODE_MAX).is_err());
+        assert!(open(&link, LOG_MODE_MAX).is_err());
         fs::hard_link(&victim, &name).unwrap();
-        assert!(open(&name, MODE_MAX).is_err());
+        assert!(open(&name, LOG_MODE_MAX).is_err());
         assert_eq!(fs::read_to_string(victim).unwrap(), "untouched");
         fs::write(&open_to_all, "").unwrap();
         fs::set_permissions(&open_to_all, Permissions::from_mode(0o666)).unwrap();
-        let file = open(&open_to_all, MODE_MAX).unwrap();
+        let file = open(&open_to_all, LOG_MODE_MAX).unwrap();
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     }
 }

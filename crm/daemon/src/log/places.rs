@@ -74,14 +74,14 @@ impl Places {
         journal: bool,
         before: &Places,
     ) -> (Places, Vec<String>) {
-        let mut problems = problems(logging, environment);
+        let mut problems = problems(logging);
         let debugs = environment.get("PCMK_debug").map(parse_bool);
         // It may also name parts of Pacemaker, which are not separate here.
         let debugs = !matches!(debugs, None | Some(Some(false)));
         let detail = if debugs { LevelFilter::DEBUG } else { LevelFilter::INFO };
 
-        let priority = environment.get("PCMK_logpriority").unwrap_or("notice");
-        let facility = environment.get("PCMK_logfacility").unwrap_or("daemon");
+        let priority = environment.word("PCMK_logpriority").unwrap_or("notice");
+        let facility = environment.word("PCMK_logfacility").unwrap_or("daemon");
         let mut syslog = Targets::new().with_target(RING, LevelFilter::OFF);
         if logging.to_syslog {
             syslog = with_ring(syslog, logging, |levels| levels.syslog);
@@ -99,7 +99,7 @@ impl Places {
         // What the system log has, with its own priority, must not reach the journal again.
         let ring_wanted = logging.to_stderr && !(journal && logging.to_syslog);
         // Without PCMK_stderr, the cluster's messages are only for those who start it by hand.
-        let asked = environment.get("PCMK_stderr").map(|_| environment.is_on("PCMK_stderr"));
+        let asked = environment.get("PCMK_stderr").and_then(parse_bool);
         let others_wanted =
             asked.unwrap_or(logging.to_stderr && !journal) && !(journal && facility != "none");
         let mut stderr = Targets::new().with_target(RING, LevelFilter::OFF);
@@ -160,11 +160,9 @@ impl Places {
 /// The variables for resource agents. As with Pacemaker, they only log to a file that is configured.
 fn for_agents(environment: &Environment, debugs: bool) -> Vec<(&'static str, String)> {
     let mut variables = vec![("HA_debug", u8::from(debugs).to_string())];
-    let facility = environment.get("PCMK_logfacility").unwrap_or("daemon");
+    let facility = environment.word("PCMK_logfacility").unwrap_or("daemon");
     if facility != "none" {
-        // The cluster's own messages go there as well if there is no such facility.
-        let known = if facility_named(facility).is_some() { facility } else { "daemon" };
-        variables.push(("HA_LOGFACILITY", known.to_owned()));
+        variables.push(("HA_LOGFACILITY", facility.to_owned()));
     }
     let file = environment.get("PCMK_logfile").filter(|path| !path.eq_ignore_ascii_case("none"));
     if let Some(file) = file {
@@ -175,7 +173,7 @@ fn for_agents(environment: &Environment, debugs: bool) -> Vec<(&'static str, Str
 }
 
 /// What is wrong with the settings, except for the facilities.
-fn problems(logging: &Logging, environment: &Environment) -> Vec<String> {
+fn problems(logging: &Logging) -> Vec<String> {
     let known = |name: &str| SUBSYSTEMS.iter().any(|(subsystem, _)| *subsystem == name);
     let unknown = logging.subsystems.iter().filter(|(name, _)| !known(name));
     let mut problems: Vec<String> = unknown
@@ -186,9 +184,6 @@ fn problems(logging: &Logging, environment: &Environment) -> Vec<String> {
             )
         })
         .collect();
-    if environment.get("PCMK_logfile_mode").is_some_and(|mode| mode_of(mode).is_none()) {
-        problems.push("PCMK_logfile_mode is not a number such as 0640, which is used".to_owned());
-    }
     if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
         problems.push(format!("{FILTER} is ignored: write for example 'crm_daemon=debug,info'"));
     }
@@ -404,7 +399,7 @@ mod tests {
         assert_eq!((places.files.len(), problems), (0, vec![]));
         let goes = |target| places.syslog.would_enable(target, &Level::DEBUG);
         assert!(goes("membership_transport::driver::reload") && !goes(RING_PART));
-        let (_, problems) = super::tests::places(&subsystem("WD"), "PCMK_logfacility=mail");
-        assert_eq!(problems.len(), 2, "{problems:?}");
+        let (_, problems) = super::tests::places(&subsystem("WD"), "");
+        assert_eq!(problems.len(), 1, "{problems:?}");
     }
 }
