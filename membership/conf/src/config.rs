@@ -213,7 +213,7 @@ pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
     let mut quorum = read_quorum(&root, &nodes, &mut found);
     quorum.device = device::read(&root, &totem.cluster_name, &nodes, &mut found);
     check_votes_only(&root, &nodes, &mut found);
-    let logging = logging::read(&root);
+    let logging = logging::read(&root, &mut found);
     let sched_rr = Values::of(&root, "system").switch("sched_rr").unwrap_or(true);
     let nice = read_nice(&Values::of(&root, "system"), sched_rr, &mut found);
     let resources = Values::of(&root, "resources");

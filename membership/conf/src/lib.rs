@@ -43,7 +43,7 @@ pub use cmap::CmapEntry;
 pub use config::{Config, Quorum, TotemConfig, Transport, Watchdog, parse, parse_named};
 pub use device::{Device, Heuristics};
 pub use keys::{KEYS, Key};
-pub use logging::{LogLevel, LogLevels, Logging, Timestamp};
+pub use logging::{LogLevel, LogLevels, Logging, Subsystem, Timestamp};
 pub use membership_quorum::TieBreaker;
 pub use nodes::Node;
 pub use tree::{ConfError, ConfErrors, Warning};

@@ -1,6 +1,6 @@
 //! `logging {}`: what to log, and where.
 
-use crate::tree::Section;
+use crate::tree::{Findings, Section};
 use crate::values::Values;
 
 /// How important a message is. A limit lets pass what is at least as important.
@@ -50,6 +50,32 @@ pub struct LogLevels {
     pub syslog: LogLevel,
 }
 
+/// A part of the program that `logger_subsys {}` can be about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subsystem {
+    /// All of the ring.
+    Ring,
+    /// Membership and quorum.
+    Quorum,
+    /// Changes of `corosync.conf`.
+    Reload,
+    /// The connection to the witness.
+    Witness,
+}
+
+impl Subsystem {
+    /// The part that does the work of one of Corosync.
+    fn named(name: &str) -> Option<Subsystem> {
+        Some(match name {
+            "TOTEM" | "KNET" => Subsystem::Ring,
+            "QUORUM" | "VOTEQ" => Subsystem::Quorum,
+            "CFG" | "CMAP" => Subsystem::Reload,
+            "QDEVICE" => Subsystem::Witness,
+            _ => return None,
+        })
+    }
+}
+
 /// `timestamp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timestamp {
@@ -76,25 +102,31 @@ pub struct Logging {
     pub timestamp: Timestamp,
     /// `debug` and the priorities.
     pub levels: LogLevels,
-    /// The same of each `logger_subsys {}`, by its name.
-    pub subsystems: Vec<(String, LogLevels)>,
+    /// The same of each `logger_subsys {}`.
+    pub subsystems: Vec<(Subsystem, LogLevels)>,
 }
 
 impl Default for Logging {
     /// Without a configuration.
     fn default() -> Logging {
-        read(&Section::default())
+        read(&Section::default(), &mut Findings::new(""))
     }
 }
 
-pub(crate) fn read(root: &Section) -> Logging {
+pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Logging {
     let v = Values::of(root, "logging");
     let on = |name: &str, default: bool| v.switch(name).unwrap_or(default);
     let levels = read_levels(&v, None);
     let sections = v.sections.iter().flat_map(|s| &s.sections);
     let subsystems = sections.filter(|s| s.name == "logger_subsys").filter_map(|section| {
         let of_one = Values::one(section, "logging.logger_subsys");
-        Some((of_one.text("subsys")?, read_levels(&of_one, Some(&v))))
+        let name = of_one.text("subsys")?;
+        let subsystem = Subsystem::named(&name);
+        if subsystem.is_none() {
+            let text = format!("has no effect: nothing is logged under the name {name}");
+            found.warn(section.line, "logging.logger_subsys", text);
+        }
+        Some((subsystem?, read_levels(&of_one, Some(&v))))
     });
     Logging {
         to_stderr: on("to_stderr", true),

@@ -2,7 +2,7 @@
 
 use membership_base::NodeId;
 use membership_conf::{
-    Config, KEYS, LogLevel, LogLevels, TieBreaker, Timestamp, Transport, Watchdog, parse,
+    Config, KEYS, LogLevel, LogLevels, Subsystem, TieBreaker, Timestamp, Transport, Watchdog, parse,
 };
 use std::time::Duration;
 
@@ -85,9 +85,12 @@ fn logging_has_levels_for_each_place_and_subsystem() {
     assert_eq!(logging.logfile, None, "to_logfile is off");
     assert!(logging.to_stderr && !logging.to_syslog);
     assert_eq!(logging.levels, levels([Info, Info, Error]));
-    let of = |ix: usize| (logging.subsystems[ix].0.as_str(), logging.subsystems[ix].1);
-    assert_eq!(of(0), ("QUORUM", levels([Info, Warning, Error])));
-    assert_eq!(of(1), ("TOTEM", levels([Debug; 3])));
+    let quorum = (Subsystem::Quorum, levels([Info, Warning, Error]));
+    assert_eq!(logging.subsystems, [quorum, (Subsystem::Ring, levels([Debug; 3]))]);
+    let other = good(&text.replace("TOTEM", "WD"));
+    assert_eq!(other.logging.subsystems, [quorum]);
+    let is_named = |text: String| text.ends_with("nothing is logged under the name WD");
+    assert!(other.warnings.iter().map(ToString::to_string).any(is_named), "{:?}", other.warnings);
 }
 
 #[test]

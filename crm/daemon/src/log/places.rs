@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cib_model::parse_bool;
 use crm_settings::environment::Environment;
-use membership_conf::{LogLevel, LogLevels, Logging, Timestamp};
+use membership_conf::{LogLevel, LogLevels, Logging, Subsystem, Timestamp};
 use nix::syslog::Facility;
 use tracing::Metadata;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -19,16 +19,15 @@ const LOGFILE: &str = "/var/log/pacemaker/pacemaker.log";
 /// The variable with the user's own filter.
 const FILTER: &str = "SYSTOLE_LOG";
 
-/// Corosync's names for parts of the ring, and the modules that do their work.
-const SUBSYSTEMS: [(&str, &str); 7] = [
-    ("TOTEM", "membership_transport"),
-    ("KNET", "membership_transport"),
-    ("QUORUM", "membership_transport::driver"),
-    ("VOTEQ", "membership_transport::driver"),
-    ("CFG", "membership_transport::driver::reload"),
-    ("CMAP", "membership_transport::driver::reload"),
-    ("QDEVICE", "membership_witness"),
-];
+/// The module that does the work of a part of the ring.
+fn module(subsystem: Subsystem) -> &'static str {
+    match subsystem {
+        Subsystem::Ring => "membership_transport",
+        Subsystem::Quorum => "membership_transport::driver",
+        Subsystem::Reload => "membership_transport::driver::reload",
+        Subsystem::Witness => "membership_witness",
+    }
+}
 
 /// Filters for each place.
 pub(super) struct Places {
@@ -74,7 +73,11 @@ impl Places {
         journal: bool,
         before: &Places,
     ) -> (Places, Vec<String>) {
-        let mut problems = problems(logging);
+        let mut problems = Vec::new();
+        if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
+            problems
+                .push(format!("{FILTER} is ignored: write for example 'crm_daemon=debug,info'"));
+        }
         let debugs = environment.get("PCMK_debug").map(parse_bool);
         // It may also name parts of Pacemaker, which are not separate here.
         let debugs = !matches!(debugs, None | Some(Some(false)));
@@ -172,24 +175,6 @@ fn for_agents(environment: &Environment, debugs: bool) -> Vec<(&'static str, Str
     variables
 }
 
-/// What is wrong with the settings, except for the facilities.
-fn problems(logging: &Logging) -> Vec<String> {
-    let known = |name: &str| SUBSYSTEMS.iter().any(|(subsystem, _)| *subsystem == name);
-    let unknown = logging.subsystems.iter().filter(|(name, _)| !known(name));
-    let mut problems: Vec<String> = unknown
-        .map(|(name, _)| {
-            format!(
-                "logging.logger_subsys {name} in corosync.conf has no effect: nothing is logged \
-                 under this name"
-            )
-        })
-        .collect();
-    if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
-        problems.push(format!("{FILTER} is ignored: write for example 'crm_daemon=debug,info'"));
-    }
-    problems
-}
-
 fn mode_of(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 8).ok()
 }
@@ -244,10 +229,8 @@ fn with_ring(
     level: impl Fn(&LogLevels) -> LogLevel,
 ) -> Targets {
     let mut targets = targets.with_target(RING, filter(level(&logging.levels)));
-    for (name, levels) in &logging.subsystems {
-        for (_, module) in SUBSYSTEMS.iter().filter(|(subsystem, _)| subsystem == name) {
-            targets = targets.with_target(*module, filter(level(levels)));
-        }
+    for (subsystem, levels) in &logging.subsystems {
+        targets = targets.with_target(module(*subsystem), filter(level(levels)));
     }
     targets
 }
@@ -393,13 +376,13 @@ mod tests {
     }
 
     #[test]
-    fn subsystems_have_their_own_level_or_a_warning() {
-        let subsystem = |name: &str| format!("logger_subsys {{\nsubsys: {name}\ndebug: on\n}}");
-        let (places, problems) = places(&subsystem("CFG"), "PCMK_logfile=none");
+    fn subsystems_have_their_own_level_and_an_unknown_facility_is_named() {
+        let subsystem = "logger_subsys {\nsubsys: CFG\ndebug: on\n}";
+        let (places, problems) = places(subsystem, "PCMK_logfile=none");
         assert_eq!((places.files.len(), problems), (0, vec![]));
         let goes = |target| places.syslog.would_enable(target, &Level::DEBUG);
         assert!(goes("membership_transport::driver::reload") && !goes(RING_PART));
-        let (_, problems) = super::tests::places(&subsystem("WD"), "");
+        let (_, problems) = super::tests::places("syslog_facility: mail", "");
         assert_eq!(problems.len(), 1, "{problems:?}");
     }
 }
