@@ -60,6 +60,11 @@ impl Bans {
         }
     }
 
+    /// The attributes of a node, as rules see them.
+    pub(crate) fn attributes(&self, node: &str) -> Option<&Attrs> {
+        self.nodes.iter().find(|(name, _)| eq_ci(name, node)).map(|(_, attrs)| attrs)
+    }
+
     /// The nodes with a negative score for a resource. `ids` has its id, after those of the
     /// resources that it is a part of, the outermost first.
     pub(crate) fn of(&self, ids: &[&str]) -> BTreeSet<String> {

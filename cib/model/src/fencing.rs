@@ -116,16 +116,22 @@ pub struct Fencing {
     pub node_attributes: BTreeMap<(String, String), String>,
 }
 
-/// The fence devices and levels of a `<cib>` element at this time. Rules about a node do not hold: a
-/// device has the same parameters whoever runs its agent.
+/// The fence devices and levels of a `<cib>` element at this time, for no node in particular.
 pub fn fencing(cib: Node<'_>, now: Time) -> Fencing {
+    fencing_on(cib, now, None)
+}
+
+/// The same with the parameters that agents get on this node. Those that are for the cluster are the
+/// same on all nodes: one member chooses the device, and another one uses it.
+pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
     let reader = Reader::new(cib, now);
     let section = |name: &str| crate::section(cib, name);
     let defaults = section("rsc_defaults")
         .map(|n| Blocks::read(&reader, n, "meta_attributes", ""))
         .unwrap_or_default();
     let mut out = Fencing::default();
-    let context = Context { now, bans: Bans::read(&reader, cib, now) };
+    let bans = Bans::read(&reader, cib, now);
+    let context = Context { now, bans: &bans, node: node.and_then(|name| bans.attributes(name)) };
     let resources = section("resources");
     let mut templates = resources.into_iter().flat_map(|all| all.children_named("template"));
     let by_template = templates.any(|template| template.attr("class") == Some(CLASS));
@@ -238,9 +244,16 @@ fn add_watchdog(devices: &mut Vec<FenceDevice>, timeout: Duration) {
     }
 }
 
-struct Context {
+struct Context<'a> {
     now: Time,
-    bans: Bans,
+    bans: &'a Bans,
+    /// The attributes of the node that runs the agents.
+    node: Option<&'a Attrs>,
+}
+
+/// Whether a parameter of a device is for the cluster, and not for its agent.
+pub(crate) fn is_for_cluster(name: &str) -> bool {
+    name.starts_with("pcmk_") || matches!(name, "priority" | "action")
 }
 
 /// The devices of a resource and of what it holds. `outer` has the ids and meta-attributes of what
@@ -248,7 +261,7 @@ struct Context {
 fn add_devices<'a>(
     def: &'a ResourceDef,
     outer: &mut Vec<(&'a str, &'a Blocks)>,
-    context: &Context,
+    context: &Context<'_>,
     out: &mut Vec<FenceDevice>,
 ) {
     let agent = (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref());
@@ -258,14 +271,23 @@ fn add_devices<'a>(
         let mut meta = Attrs::new();
         outer.iter().rev().for_each(|(_, blocks)| blocks.unpack(&input, &mut meta, &mut None));
         if !meta.get("target-role").is_some_and(|role| eq_ci(role, "stopped")) {
-            let mut params = Attrs::new();
-            def.params.unpack(&input, &mut params, &mut None);
+            let (mut common, mut own) = (Attrs::new(), Attrs::new());
+            def.params.unpack(&input, &mut common, &mut None);
+            let on_node = RuleInput {
+                now: input.now,
+                node_attrs: context.node,
+                agent,
+                ..RuleInput::default()
+            };
+            def.params.unpack(&on_node, &mut own, &mut None);
+            let common = common.iter().filter(|(name, _)| is_for_cluster(name));
+            let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
             // The first are the defaults of all resources.
             let ids: Vec<&str> = outer.iter().skip(1).map(|(id, _)| *id).collect();
             out.push(FenceDevice {
                 id: def.id.to_string(),
                 agent: def.agent.as_deref().unwrap_or_default().to_owned(),
-                params: params.iter().map(|(n, v)| (n.to_string(), v.to_string())).collect(),
+                params: params.map(|(n, v)| (n.to_string(), v.to_string())).collect(),
                 unfences: meta.get("provides").is_some_and(|what| eq_ci(what, "unfencing")),
                 banned: context.bans.of(&ids),
             });
@@ -343,6 +365,21 @@ mod tests {
         let with_rule = |cib: &str| cib.replace("node='a' score='-5'/>", &format!(">{rule}"));
         let (before, after) = (read(&with_rule(CIB), 0), read(&with_rule(&later), 0));
         assert!(before.0 && before.1 != after.1, "{after:?}");
+    }
+
+    #[test]
+    fn rules_about_nodes_decide_what_an_agent_gets_there() {
+        let set = "<instance_attributes id='near' score='9'><rule id='r'><expression id='e' \
+            attribute='#uname' operation='eq' value='a'/></rule><nvpair id='r1' name='n' value='2'/>\
+            <nvpair id='r2' name='pcmk_host_list' value='b'/></instance_attributes>";
+        let first = "<instance_attributes id='fi'>";
+        let doc = Doc::parse(&CIB.replace(first, &format!("{set}{first}"))).unwrap();
+        let params = |node: Option<&str>| {
+            let found = fencing_on(doc.root(), Time::from_epoch(0), node);
+            let pairs = found.devices[0].params.iter().map(|(n, v)| format!("{n}={v}"));
+            pairs.collect::<Vec<String>>().join(" ")
+        };
+        assert_eq!([Some("a"), Some("b"), None].map(params), ["n=2", "n=1", "n=1"]);
     }
 
     const CIB: &str = "<cib epoch='1'><configuration><crm_config/><nodes><node id='1' uname='a'/></nodes>\

@@ -50,7 +50,7 @@ pub use constraint::{
 pub use fence_agent::FenceAgent;
 pub use fencing::{
     FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, fencing,
-    keeps_devices_and_alerts,
+    fencing_on, keeps_devices_and_alerts,
 };
 pub use maintained::{
     MaintainedChange, RecordedNode, RemoteNode, TransientAttribute, has_maintained_configuration,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use cib_xml::Node;
 
+use crate::fencing::is_for_cluster;
 use crate::options::{Check, OPTIONS, OptionDef, Part, option, plain, renamed};
 use crate::unsupported;
 
@@ -376,6 +377,10 @@ impl<'a> Place<'a> {
             Kind::FenceDevice => (&[FENCE_DEVICE], self.whose("parameters"), "parameter"),
             Kind::Alert => (&[ALERT_META], "an alert".to_owned(), "meta-attribute"),
         };
+        if self.kind == Kind::FenceDevice && is_for_cluster(name) && depends_on_node(pair) {
+            let why = "only parameters of the agent can differ from node to node";
+            return Some((sentence(&format!("the rule for {name}"), &whose, why), false));
+        }
         if let Some(def) = tables.iter().find_map(|table| find(table, name)) {
             // Such a resource is named as a whole.
             let named = name == "remote-node" && self.resource.is_some();
@@ -400,6 +405,12 @@ impl<'a> Place<'a> {
             None => format!("the {what}"),
         }
     }
+}
+
+/// Whether a pair is in a block with a rule about node attributes.
+fn depends_on_node(pair: Node<'_>) -> bool {
+    let rule = pair.parent().and_then(|block| block.child("rule"));
+    rule.is_some_and(|rule| rule.descendants().any(|part| part.name() == "expression"))
 }
 
 fn find<'a>(table: &'a [OptionDef], name: &str) -> Option<&'a OptionDef> {
@@ -496,6 +507,25 @@ mod tests {
             .iter()
             .zip(starts)
             .for_each(|(text, start)| assert!(text.starts_with(start), "{text}"));
+    }
+
+    /// What has no effect in a block of parameters of a fence device.
+    fn of_device(block: &str) -> Vec<String> {
+        let device = format!(
+            "<primitive id='f' class='stonith' type='x'><instance_attributes id='a'>{block}\
+             </instance_attributes></primitive>"
+        );
+        of(&device, None)
+    }
+
+    #[test]
+    fn only_what_a_fence_agent_gets_can_depend_on_the_node() {
+        let pairs = "<nvpair id='b' name='ip' value='x'/><nvpair id='c' name='pcmk_host_map' \
+                     value='a:1'/>";
+        let under = |part: &str| of_device(&format!("<rule id='r'><{part} id='e'/></rule>{pairs}"));
+        assert_eq!(under("date_expression"), [""; 0]);
+        let [told] = &under("expression")[..] else { panic!("it has to be said") };
+        assert!(told.starts_with("the rule for pcmk_host_map in the parameters of f"), "{told}");
     }
 
     #[test]

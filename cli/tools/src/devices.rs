@@ -171,7 +171,8 @@ pub(crate) fn validate(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 fn device(id: &str) -> Result<Device, ToolError> {
     let doc = crate::connect::connect().and_then(|mut cib| cib.read())?;
     let now = crate::dates::Date::now().time();
-    let mut devices = Configuration::from(cib_model::fencing(doc.root(), now)).devices;
+    let fencing = cib_model::fencing_on(doc.root(), now, crate::live::local_name().as_deref());
+    let mut devices = Configuration::from(fencing).devices;
     devices
         .remove(id)
         .ok_or_else(|| ToolError::new(exit::NOSUCH, format!("fence device '{id}' does not exist")))

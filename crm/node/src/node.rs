@@ -612,7 +612,8 @@ impl Node {
         self.configured_until = None;
         let at = self.local_time(now);
         let root = self.store.doc().root();
-        let devices = crm_fencer::Configuration::from(cib_model::fencing(root, at));
+        let fencing = cib_model::fencing_on(root, at, Some(self.name()));
+        let devices = crm_fencer::Configuration::from(fencing);
         if *self.fencer.configuration() != devices {
             for flaw in devices.flaws() {
                 self.effects.push_back(Effect::Log(Level::Warning, flaw));
