@@ -381,6 +381,11 @@ impl<'a> Place<'a> {
             let why = "only parameters of the agent can differ from node to node";
             return Some((sentence(&format!("the rule for {name}"), &whose, why), false));
         }
+        if self.kind == Kind::FenceDevice && name == "action" && !matches!(value, "reboot" | "off")
+        {
+            let why = "use pcmk_reboot_action and pcmk_off_action";
+            return Some((sentence(&format!("{name}={value}"), &whose, why), false));
+        }
         if let Some(def) = tables.iter().find_map(|table| find(table, name)) {
             // Such a resource is named as a whole.
             let named = name == "remote-node" && self.resource.is_some();
@@ -526,6 +531,14 @@ mod tests {
         assert_eq!(under("date_expression"), [""; 0]);
         let [told] = &under("expression")[..] else { panic!("it has to be said") };
         assert!(told.starts_with("the rule for pcmk_host_map in the parameters of f"), "{told}");
+    }
+
+    #[test]
+    fn the_action_of_a_fence_agent_can_only_be_reboot_or_off() {
+        let told =
+            |word: &str| of_device(&format!("<nvpair id='b' name='action' value='{word}'/>"));
+        assert_eq!([told("reboot"), told("off")].concat(), [""; 0]);
+        assert!(told("cycle")[0].starts_with("action=cycle in the parameters of f has no effect"));
     }
 
     #[test]

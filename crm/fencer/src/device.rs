@@ -190,6 +190,13 @@ impl Device {
         self.params.get(name).map(String::as_str)
     }
 
+    /// What the agent is asked for instead of `action`. Older configurations say with the agent's own
+    /// parameter `action` that nodes are to stay off; another word there might pass for a fence.
+    fn renamed(&self, action: &str) -> Option<&str> {
+        let stays_off = self.param("action").filter(|word| (action, *word) == ("reboot", "off"));
+        self.param(&format!("pcmk_{action}_action")).or(stays_off)
+    }
+
     /// The pairs of `pcmk_host_map`: a node's name, and the device's own name for it.
     fn host_map(&self) -> Vec<(String, String)> {
         host_pairs(self.param("pcmk_host_map").unwrap_or_default())
@@ -281,13 +288,13 @@ impl Device {
     /// The action to run for `action`: an agent that cannot reboot a node switches it off.
     pub(crate) fn possible<'a>(&self, action: &'a str, agent: Option<&FenceAgent>) -> &'a str {
         let lacks = agent.is_some_and(|agent| !agent.has("reboot"));
-        let replaced = self.param("pcmk_reboot_action").is_some();
+        let replaced = self.renamed("reboot").is_some();
         if action == "reboot" && lacks && !replaced { "off" } else { action }
     }
 
     /// Why the device does not switch a node on again after it has switched it off for a reboot.
     pub(crate) fn stays_off(&self, agent: Option<&FenceAgent>) -> Option<&'static str> {
-        if self.param("pcmk_reboot_action") == Some("off") {
+        if self.renamed("reboot") == Some("off") {
             return Some("the device is configured to stay off");
         }
         let lacks = agent.is_some_and(|agent| !agent.has("on"));
@@ -302,7 +309,7 @@ impl Device {
         target: Option<&str>,
         agent: Option<&FenceAgent>,
     ) -> Vec<(String, String)> {
-        let renamed = self.param(&format!("pcmk_{action}_action")).unwrap_or(action);
+        let renamed = self.renamed(action).unwrap_or(action);
         let mut out = vec![("action".to_owned(), renamed.to_owned())];
         for (name, value) in &self.params {
             if !name.starts_with("pcmk_") && name != "action" {

@@ -116,6 +116,21 @@ fn an_agent_that_cannot_reboot_switches_off_unless_it_has_another_word_for_it() 
 }
 
 #[test]
+fn the_parameter_action_can_only_turn_a_reboot_into_off() {
+    for (params, expected) in [
+        ("action=off", "off"),
+        ("action=status", "reboot"),
+        ("action=off pcmk_reboot_action=cycle", "cycle"),
+    ] {
+        let config = resources(&device("d", &format!("pcmk_host_list=n3 {params}")));
+        let mut bench = Bench::with_agent(&["n1"], &config, POWER);
+        bench.request("n3", "reboot");
+        bench.settle(|_, _| Ok(String::new()));
+        assert_eq!(actions(&bench.log), [expected], "{params}");
+    }
+}
+
+#[test]
 fn as_many_actions_use_a_device_as_it_allows_in_the_order_of_the_requests() {
     for (limit, at_once) in [("", 1), (" pcmk_action_limit=2", 2), (" pcmk_action_limit=-1", 3)] {
         let config = resources(&device("d", &format!("pcmk_host_list=n2,n3,n4{limit}")));
@@ -260,6 +275,7 @@ fn a_device_that_is_to_stay_off_is_not_switched_on_after_a_reboot() {
     for (params, agent, expected) in [
         ("pcmk_host_list=n3", POWER, vec!["off", "off", "on", "on"]),
         ("pcmk_host_list=n3 pcmk_reboot_action=off", POWER, vec!["off", "off", "on"]),
+        ("pcmk_host_list=n3 action=off", POWER, vec!["off", "off", "on"]),
         ("pcmk_host_list=n3", &without_on, vec!["off", "off"]),
     ] {
         let devices = device("a", params) + &device("b", "pcmk_host_list=n3");
