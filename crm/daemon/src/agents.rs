@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_node::{Input, fill_in_secrets};
 use tokio::process::Command;
 use tokio::sync::oneshot;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::deaths::Deaths;
 use crate::errands::Errands;
@@ -35,6 +36,10 @@ const NATIVE_PROVIDER: &str = "systole";
 /// How long an agent may take to print its metadata, which delays the result of its first
 /// operation.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// When an operation that has not ended is logged for the first time. Each further time takes as long as
+/// all before.
+const FIRST_REMINDER: Duration = Duration::from_secs(5);
 
 /// Runs resource agents.
 #[derive(Clone)]
@@ -81,12 +86,26 @@ impl Agents {
         kill
     }
 
-    /// Runs the agent and waits until it exits.
-    pub(crate) async fn run(
-        &self,
-        mut operation: Operation,
-        kill: oneshot::Receiver<()>,
-    ) -> Outcome {
+    /// Runs the agent and waits until it exits. If that takes long, the log says what is waited for.
+    pub(crate) async fn run(&self, operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
+        // Nothing waits for a recurring operation.
+        if operation.interval_ms > 0 {
+            return self.call(operation, kill).await;
+        }
+        let (resource, action) = (operation.resource.clone(), operation.action.clone());
+        let timeout_s = operation.timeout_ms / 1000;
+        let remind = move |waited: Duration| {
+            info!(
+                about.resource = resource.as_str(),
+                about.operation = action.as_str(),
+                "{action} of {resource} has not ended after {} s; its timeout is {timeout_s} s",
+                waited.as_secs()
+            );
+        };
+        with_reminders(self.call(operation, kill), remind).await
+    }
+
+    async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
         let hidden = match fill_in(&mut operation, &self.secrets, &self.errands).await {
             Ok(hidden) => hidden,
             Err(outcome) => return outcome,
@@ -189,6 +208,19 @@ impl Agents {
             }
             Err(failure) => Outcome::broken(Status::Done, code::ERROR, failure.reason),
         }
+    }
+}
+
+/// Waits for `work`, and tells ever less often how long it has waited.
+async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut(Duration)) -> T {
+    let mut work = pin!(work);
+    let (began, mut waited) = (tokio::time::Instant::now(), FIRST_REMINDER);
+    loop {
+        match tokio::time::timeout_at(began + waited, work.as_mut()).await {
+            Ok(result) => return result,
+            Err(_) => remind(waited),
+        }
+        waited *= 2;
     }
 }
 
@@ -384,6 +416,16 @@ mod tests {
             assert!(operation(provider, name).agent.flaw().is_some(), "{provider}:{name}");
         }
         assert_eq!(operation("heartbeat", "Dummy").agent.flaw(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_does_not_end_is_named_ever_less_often() {
+        for (takes, expected) in [(4, vec![]), (45, vec![5_u64, 10, 20, 40])] {
+            let mut told: Vec<u64> = Vec::new();
+            let work = tokio::time::sleep(Duration::from_secs(takes));
+            with_reminders(work, |waited| told.push(waited.as_secs())).await;
+            assert_eq!(told, expected);
+        }
     }
 
     #[tokio::test]

@@ -12,7 +12,8 @@ sed -i -e 's|to_stderr: yes|&\n    to_logfile: yes\n    logfile: /var/log/pacema
     -e 's|^totem {|&\n    threads: 2|' /etc/corosync/corosync.conf
 exec systole daemon";
 
-/// An agent that says something on its standard error, and with it its password.
+/// An agent that says something on its standard error, and with it its password. Its stop waits for a
+/// file.
 const AGENT: &str = r#"#!/bin/sh
 case $1 in
 meta-data)
@@ -24,6 +25,7 @@ start)
     echo "line 7: foo: not found, with $OCF_RESKEY_passwd" >&2
     exit 1
     ;;
+stop) until test -e /run/may-stop; do sleep 0.2; done ;;
 monitor) exit 7 ;;
 esac
 "#;
@@ -78,12 +80,17 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     assert_eq!(locked.contains(" 0 kB"), log.contains("swapping may delay"), "{locked}{log}");
 
     // What agents complain about.
-    cluster.must("node1", "resource create r ocf:systole:noisy passwd=sesame");
+    cluster.must("node1", "resource create r ocf:systole:noisy passwd=sesame op stop timeout=600s");
     let complaint = "r start: line 7: foo: not found, with \\*\\*\\*";
     cluster.wait("the complaint is logged", || {
         cluster.sh("node1", &format!("grep '{complaint}' {LOG}")).is_ok()
     });
     assert!(cluster.sh("node1", "grep -r sesame /var/log/pacemaker").is_err());
+
+    // What takes long is named while it is waited for.
+    let slow = format!("grep 'stop of r has not ended after 5 s; its timeout is 600 s' {LOG}");
+    cluster.wait("the stop is logged", || cluster.sh("node1", &slow).is_ok());
+    run("touch /run/may-stop");
 
     // More is logged for a while.
     let daemon = "$(pidof -s systole)";
