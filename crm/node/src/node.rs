@@ -372,6 +372,11 @@ impl Node {
         &self.setup.nodes
     }
 
+    /// The DC, once it has been elected in the current view.
+    pub fn dc(&self) -> Option<NodeId> {
+        self.controller.dc()
+    }
+
     /// The name of the local node.
     pub fn name(&self) -> &str {
         &self.setup.nodes[&self.setup.local]

@@ -69,6 +69,8 @@ pub(crate) struct Daemon {
     pub(crate) left: bool,
     /// It says nothing more, although its ring goes on.
     pub(crate) silent: bool,
+    /// The same from the election of a DC on.
+    pub(crate) silent_after_election: bool,
     /// The last transitional view.
     pub(crate) transitional: u64,
     pub(crate) view: View,
@@ -123,6 +125,8 @@ pub(crate) struct Host {
     pub(crate) ring_is_full: bool,
     /// Its next daemon hangs before it greets the other members.
     pub(crate) hangs_when_joining: bool,
+    /// Its next daemon hangs after it has greeted them.
+    pub(crate) hangs_after_greeting: bool,
     pub(crate) daemon: Option<Daemon>,
     /// The reading of its wall clock when the simulation began.
     pub(crate) clock: Duration,
@@ -159,6 +163,7 @@ impl Host {
             release: Release::Same,
             ring_is_full: false,
             hangs_when_joining: false,
+            hangs_after_greeting: false,
             daemon: None,
             clock: Duration::from_millis(WALL_MS),
             paused_until: Instant(0),
@@ -229,6 +234,7 @@ impl Host {
             installed: now,
             left: false,
             silent: false,
+            silent_after_election: false,
             transitional: 0,
             node,
             view: View::default(),

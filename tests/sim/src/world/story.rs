@@ -19,7 +19,7 @@ use cib_model::Time;
 use cib_store::{Context, Operation, Target, unconfirmed};
 use crm_api::{Request, Response};
 use crm_executor::code;
-use crm_node::Input;
+use crm_node::{Input, Load};
 use membership_base::{Instant, NodeId};
 use membership_quorum::TieBreaker;
 
@@ -357,6 +357,13 @@ impl World {
             ["on", name, ref words @ ..] => self.operator_on(self.named(name), words),
             [name, "hangs", "when", "it", "joins"] => {
                 self.host(self.named(name)).hangs_when_joining = true;
+            }
+            [name, "hangs", "after", "it", "has", "greeted"] => {
+                self.host(self.named(name)).hangs_after_greeting = true;
+            }
+            [name, "has", "one", "processor", "with", "a", "load", "of", percent] => {
+                let percent = percent.trim_end_matches('%').parse().expect("a percentage");
+                self.input(self.named(name), Input::Load(Load { cores: 1, percent, limit: None }));
             }
             [resource, ref words @ ..] => self.happens_to(resource, words),
             [] => panic!("a step says nothing"),

@@ -98,7 +98,10 @@ impl Driver for Surroundings<'_> {
         if refuses {
             return Err("too many messages are waiting, as the ring accepts none".to_owned());
         }
-        if !self.world.host(self.id).daemon.as_ref().is_some_and(|daemon| daemon.silent) {
+        let is_silent = self.world.host(self.id).daemon.as_ref().is_some_and(|daemon| {
+            daemon.silent || (daemon.silent_after_election && daemon.node.dc().is_some())
+        });
+        if !is_silent {
             self.world.submit(self.id, bytes, guarantee);
         }
         Ok(())
@@ -282,6 +285,7 @@ impl Driver for Surroundings<'_> {
             daemon.totem.handle(now, totem::Input::Attach(attachment));
             if daemon.view.members.len() > 1 {
                 daemon.silent |= std::mem::take(&mut host.hangs_when_joining);
+                daemon.silent_after_election |= std::mem::take(&mut host.hangs_after_greeting);
             }
         }
     }
