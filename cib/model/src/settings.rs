@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use cib_schema::{Schema, is_former_default};
 use cib_xml::Node;
 
 use crate::fencing::is_for_cluster;
@@ -395,7 +396,8 @@ impl<'a> Place<'a> {
             // Other sets belong to agents, which store their own values in them.
             Kind::Option => {
                 let id = pair.attr("id").unwrap_or_default();
-                !id.starts_with("cib-bootstrap-options") || MARKS.contains(&name)
+                let is_upgraded = is_former_default(name) && is_before_3(pair.doc().root());
+                !id.starts_with("cib-bootstrap-options") || MARKS.contains(&name) || is_upgraded
             }
             Kind::FenceDevice => !name.starts_with("pcmk_"),
             _ => false,
@@ -410,6 +412,11 @@ impl<'a> Place<'a> {
             None => format!("the {what}"),
         }
     }
+}
+
+/// Whether this is a CIB with a schema before 3.0.
+fn is_before_3(cib: Node<'_>) -> bool {
+    cib.attr("validate-with").and_then(Schema::named).is_some_and(|schema| schema.major() < 3)
 }
 
 /// Whether a pair is in a block with a rule about node attributes.
@@ -484,6 +491,15 @@ mod tests {
         assert_eq!(of(of_agent, None), [""; 0]);
         let op = "<op id='o' name='monitor' interval='10s' record-pending='true'/>";
         assert_eq!(of(op, None), [""; 0]);
+    }
+
+    #[test]
+    fn an_option_of_an_older_schema_is_in_force_as_long_as_the_cib_has_that() {
+        let count = |schema: &str| {
+            let set = options(&[("is-managed-default", "false")]);
+            of(&format!("<cib validate-with='pacemaker-{schema}'>{set}</cib>"), None).len()
+        };
+        assert_eq!(["2.10", "3.0"].map(count), [0, 1]);
     }
 
     #[test]

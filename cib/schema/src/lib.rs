@@ -16,7 +16,9 @@ mod validate;
 pub use ladder::{Schema, compare_names};
 pub use relax_ng::{relax_ng, relax_ng_of};
 pub use similar::similar;
-pub use upgrade::{Dropped, Step, UpgradeError, latest, latest_told, upgrade, upgrade_told};
+pub use upgrade::{
+    Dropped, Step, UpgradeError, is_former_default, latest, latest_told, upgrade, upgrade_told,
+};
 pub use validate::{Problem, validate, validate_changed, validate_with};
 
 /// Name of the newest schema.

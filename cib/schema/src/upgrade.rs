@@ -15,6 +15,8 @@ use cib_xml::{Doc, Node, NodeId};
 use crate::grammar::grammar;
 use crate::{Problem, Schema, validate_with};
 
+pub use v3::is_former_default;
+
 /// The element that holds a node's recorded operations.
 const HISTORY: &str = "lrm";
 

@@ -37,6 +37,11 @@ const DEFAULTS: [(&str, &str, &str); 6] = [
     ("is_managed_default", "rsc_defaults", "is-managed"),
 ];
 
+/// Whether a cluster option of the schemas before 3.0 becomes a default of resources or operations.
+pub fn is_former_default(option: &str) -> bool {
+    DEFAULTS.iter().any(|(name, ..)| *name == option)
+}
+
 /// Is told what is removed.
 type Tell<'a> = &'a mut dyn FnMut(Dropped);
 
