@@ -126,3 +126,86 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
         cluster.sh("node1", "grep -r 'system.sched_rr has changed' /var/log/pacemaker").is_ok()
     });
 }
+
+/// Of an older schema, with a default that later ones have elsewhere. Neither the set with the lower score
+/// counts nor that whose time has not come: they would put off everything for an hour.
+const OLD_CIB: &str = r#"<cib validate-with="pacemaker-2.10" crm_feature_set="3.0.14"
+    admin_epoch="0" epoch="5" num_updates="0">
+  <configuration>
+    <crm_config>
+      <cluster_property_set id="cib-bootstrap-options">
+        <nvpair id="cib-bootstrap-options-a" name="stonith-enabled" value="false"/>
+        <nvpair id="cib-bootstrap-options-b" name="is-managed-default" value="false"/>
+      </cluster_property_set>
+      <cluster_property_set id="high" score="2">
+        <nvpair id="high-delay" name="transition-delay" value="0s"/>
+      </cluster_property_set>
+      <cluster_property_set id="low" score="1">
+        <nvpair id="low-delay" name="transition-delay" value="1h"/>
+      </cluster_property_set>
+      <cluster_property_set id="later" score="3">
+        <rule id="later-rule" score="0">
+          <date_expression id="later-date" operation="gt" start="2999-01-01"/>
+        </rule>
+        <nvpair id="later-delay" name="transition-delay" value="1h"/>
+      </cluster_property_set>
+    </crm_config>
+    <nodes><node id="172818433" uname="node1"/></nodes>
+    <resources>
+      <primitive id="unmanaged" class="ocf" provider="systole" type="dummy"/>
+      <primitive id="managed" class="ocf" provider="systole" type="dummy">
+        <meta_attributes id="managed-meta">
+          <nvpair id="managed-is" name="is-managed" value="true"/>
+        </meta_attributes>
+      </primitive>
+    </resources>
+    <constraints/>
+  </configuration>
+  <status/>
+</cib>"#;
+
+/// Replaces a text in `corosync.conf` of the first node.
+fn configure(lab: &Lab, from: &str, to: &str) {
+    let file = lab.disk("node1", Path::new("/etc/corosync/corosync.conf")).unwrap();
+    let conf = std::fs::read_to_string(&file).unwrap();
+    assert!(conf.contains(from), "{conf}");
+    std::fs::write(&file, conf.replace(from, to)).unwrap();
+}
+
+#[test]
+fn the_files_of_an_older_installation_mean_what_they_meant() {
+    if !asked_for() {
+        return;
+    }
+    let lab = Lab::cluster("older", 1).bmc(Bmc::None);
+    let lab = lab.content("/var/lib/pacemaker/cib/cib.xml", OLD_CIB).build().unwrap();
+    configure(&lab, "transport: knet", "transport: udpu");
+    configure(&lab, "nodeid: 1", "");
+    let cluster = Cluster::start_lab(lab);
+    let run = |command: &str| cluster.sh("node1", command).unwrap();
+    assert_eq!(run("crm_node -i").trim(), "172818433", "its id is its address");
+    let runs = |id: &str| run(&format!("crm_resource -W -r {id} 2>&1")).contains("is running on");
+    cluster.wait("what is managed runs", || runs("managed"));
+    cluster.settle();
+    assert!(!runs("unmanaged"));
+    let status = cluster.must("node1", "status");
+    assert!(!status.contains("no effect"), "{status}");
+    assert!(run("cibadmin -Q").contains("validate-with=\"pacemaker-2.10\""));
+}
+
+/// Debian has a host's own name stand for such an address.
+#[test]
+fn a_node_says_that_others_cannot_reach_its_loopback_address() {
+    if !asked_for() {
+        return;
+    }
+    let lab = Lab::cluster_with("loopback", 2, "    ip_version: ipv4\n").bmc(Bmc::None);
+    let cluster = Cluster::of(lab.build().unwrap());
+    configure(&cluster, "ring0_addr: 10.77.0.1", "ring0_addr: localhost");
+    cluster.power_on("node1").unwrap();
+    let warning = "ring0_addr of this node stands for 127.0.0.1, which other hosts cannot reach";
+    let console = cluster.folder("node1").unwrap().join("console.log");
+    cluster.wait("it says so", || {
+        std::fs::read_to_string(&console).is_ok_and(|text| text.contains(warning))
+    });
+}
