@@ -1,4 +1,4 @@
-//! Alerts, with the sample agent that comes with Pacemaker. Runs only in the end-to-end run
+//! Alerts, with the sample agents that come with Pacemaker. Runs only in the end-to-end run
 //! (`SYSTOLE_E2E=1`, as root).
 
 use tests_lab::{Cluster, UNPACKED, asked_for};
@@ -8,16 +8,70 @@ const ALERTS: &str = "<alerts><alert id='file' path='/run/alert_file.sh'>\
     <select_fencing/><select_nodes/><select_resources/></select>\
     <meta_attributes id='file-m'><nvpair id='file-t' name='timestamp-format' value='%s.%03N'/>\
     </meta_attributes><recipient id='file-r' value='/run/alerts.log'/></alert>\
-    <alert id='broken' path='/run/no_such_agent'/></alerts>";
+    <alert id='mail' path='/run/alert_smtp.sh'><select><select_resources/></select>\
+    <recipient id='mail-r' value='admin@example.org'/></alert>\
+    <alert id='trap' path='/run/alert_snmp.sh'><select><select_resources/></select>\
+    <instance_attributes id='trap-i'><nvpair id='trap-b' name='trap_binary' value='snmptrap'/>\
+    <nvpair id='trap-d' name='trap_snmp_persistent_dir' value='/run'/></instance_attributes>\
+    <recipient id='trap-r' value='192.0.2.1'/></alert>\
+    <alert id='slow' path='/run/slow.sh'><select><select_resources/></select>\
+    <meta_attributes id='slow-m'><nvpair id='slow-t' name='timeout' value='1s'/></meta_attributes>\
+    </alert><alert id='broken' path='/run/no_such_agent'/></alerts>";
 
-/// Makes the agent usable on a host, which forgets it when it is switched off.
+/// An agent that does not end, and programs that record what they would send.
+const OTHERS: &str = r#"script() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod 755 "$1"; }
+script /run/slow.sh 'exec sleep 1000'
+script "$HA_SBIN_DIR/sendmail" 'cat >>/run/mails.log'
+script "$HA_SBIN_DIR/snmptrap" 'echo "$*" >>/run/traps.log'
+"#;
+
+/// What an agent is told about an operation: Pacemaker Administration, "Writing an Alert Agent".
+const VARIABLES: [&str; 16] = [
+    "kind=resource",
+    "node=node",
+    "node_sequence=",
+    "recipient=admin@example.org",
+    "timestamp=",
+    "timestamp_epoch=",
+    "timestamp_usec=",
+    "version=",
+    "desc=OK",
+    "exec_time=",
+    "interval=",
+    "rc=0",
+    "rsc=web",
+    "status=0",
+    "target_rc=",
+    "task=start",
+];
+
+/// Makes the agents usable on a host, which forgets them when it is switched off.
 fn install(cluster: &Cluster, node: &str) {
-    let sample = "pacemaker-common/usr/share/pacemaker/alerts/alert_file.sh.sample";
+    let samples = format!("{UNPACKED}/pacemaker-common/usr/share/pacemaker/alerts");
     let script = format!(
-        "install -m 755 {UNPACKED}/{sample} /run/alert_file.sh && install -m 666 /dev/null \
-         /run/alerts.log"
+        "set -e; for name in alert_file.sh alert_smtp.sh alert_snmp.sh; do \
+         install -m 755 {samples}/$name.sample /run/$name; done; \
+         for name in alerts mails traps; do install -m 666 /dev/null /run/$name.log; done\n{OTHERS}"
     );
     cluster.sh(node, &script).unwrap();
+}
+
+/// The start of `web` is mailed and sent as a trap, while another agent hangs.
+fn start_is_sent(cluster: &Cluster, node: &str) {
+    let wait_for = |file: &str, parts: &[String]| {
+        cluster.wait(&format!("{file} has {parts:?}"), || {
+            let text = cluster.sh(node, &format!("cat {file}")).unwrap();
+            parts.iter().all(|part| text.contains(part.as_str()))
+        });
+    };
+    let mut mail = VARIABLES.map(|variable| format!("CRM_alert_{variable}")).to_vec();
+    mail.push("To: admin@example.org".to_owned());
+    mail.push(format!("lab: Resource operation 'start' for 'web' on '{node}': OK"));
+    wait_for("/run/mails.log", &mail);
+    let trap = ["-c public 192.0.2.1", "NotificationResource s web", "Operation s start"];
+    wait_for("/run/traps.log", &trap.map(str::to_owned));
+    let ended = "/run/slow.sh has failed for slow: it has not ended within 1000 ms";
+    wait_for("/var/log/pacemaker/pacemaker.log", &[ended.to_owned()]);
 }
 
 fn told(cluster: &Cluster, node: &str) -> String {
@@ -70,6 +124,7 @@ fn each_node_reports_its_events_to_the_agents() {
     for other in nodes.iter().filter(|node| **node != home) {
         assert!(!told(&cluster, other).contains("for 'web'"), "only that node does");
     }
+    start_is_sent(&cluster, &home);
 
     cluster.sh("node2", "attrd_updater -n colour -U blue; attrd_updater -n size -U 7").unwrap();
     let attribute = "Attribute 'colour' on node 'node2' was updated to 'blue'";
