@@ -1,5 +1,5 @@
-//! `crm`, `pcs` and the Prometheus exporter for clusters, unmodified, on a running cluster of three
-//! nodes. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root); needs the three unpacked,
+//! `crm`, `pcs` and programs that monitor clusters, unmodified, on a running cluster of three
+//! nodes. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root); needs them unpacked,
 //! which `cargo xtask test` does.
 
 use std::time::Duration;
@@ -429,7 +429,7 @@ fn crm_reads_the_history() {
 }
 
 #[test]
-fn the_prometheus_exporter_reads_the_tools() {
+fn programs_for_monitoring_read_the_tools() {
     if !asked_for() {
         return;
     }
@@ -465,5 +465,28 @@ fn the_prometheus_exporter_reads_the_tools() {
         r#"resource="idle",role="stopped",status="active"} 0"#,
     ] {
         assert!(metrics.contains(metric), "{metric} is missing: {metrics}\n{log}");
+    }
+    performance_co_pilot_reads_the_tools(&peers);
+}
+
+/// Has the plug-in of Performance Co-Pilot for clusters read these metrics, without its daemon.
+const PCP: &str = r#"cd $UNPACKED/pcp/usr/lib/pcp/pmdas/hacluster
+export LD_LIBRARY_PATH=$UNPACKED/libpcp3/usr/lib:$UNPACKED/libpcp-pmda3/usr/lib
+export PCP_CONF=$UNPACKED/pcp-conf/etc/pcp.conf PCP_BINADM_DIR=$UNPACKED/pcp/usr/lib/pcp/bin
+grep -v stdpmid root >/run/names
+$UNPACKED/pcp/usr/bin/pminfo -f -L -K clear -K add,155,$PWD/pmda_hacluster.so,hacluster_init \
+    -n /run/names"#;
+
+/// It finds the attributes of `crm_mon -X` by their position.
+fn performance_co_pilot_reads_the_tools(peers: &Peers) {
+    for (metric, expected) in [
+        ("pacemaker.nodes.status.online", r#""node3"] value 1"#),
+        ("pacemaker.resources.role", r#""r:node2"] value "Started""#),
+        ("pacemaker.resources.status.active", r#""r:node2"] value 1"#),
+        ("corosync.quorate", "value 1"),
+        ("corosync.quorum_votes.total_votes", "value 3"),
+        ("corosync.member_votes.votes", r#""node2"] value 1"#),
+    ] {
+        peers.says(&format!("{PCP} ha_cluster.{metric}"), expected);
     }
 }
