@@ -25,9 +25,9 @@ pub(crate) enum Verb {
     /// Describe everything that can be configured, and say what of it has no effect
     ///
     /// This includes attributes of resources and operations, parameters of fence devices,
-    /// corosync.conf and the environment file.
+    /// corosync.conf, the environment file, and the options of tools such as crm_mon.
     Describe {
-        /// Only the settings with this name
+        /// Only the settings with this name, or the options of this tool
         name: Option<String>,
     },
 }

@@ -1,13 +1,17 @@
 //! What can be configured.
 
 use anyhow::ensure;
+use cli_tools::args::{COMMON, Effect, Opt, Value};
 use crm_settings::{Setting, all, find};
 
 use crate::print_json;
 
-/// Describes the settings with this name, or lists all.
+/// The area of the options of Pacemaker's and Corosync's tools.
+const OF_TOOLS: &str = "option of a tool";
+
+/// Describes the settings with this name, or the options of this tool, or lists all.
 pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
-    let settings = name.map_or_else(all, find);
+    let settings = named(name);
     ensure!(
         !settings.is_empty(),
         "there is no setting '{}'; 'systole property describe' lists all",
@@ -15,22 +19,67 @@ pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
     );
     if json {
         print_json(&settings);
-        return Ok(());
-    }
-    let mut area = "";
-    for setting in &settings {
-        if name.is_some() {
-            out!("{}", details(setting));
-            continue;
-        }
-        if area != setting.area {
-            area = setting.area;
-            outln!("\n{area}:");
-        }
-        let mark = if setting.idle.is_some() { " (without effect)" } else { "" };
-        outln!("  {:<34} {}{mark}", setting.name, setting.about);
+    } else if name.is_some() {
+        out!("{}", settings.iter().map(details).collect::<String>());
+    } else {
+        out!("{}", list(&settings));
     }
     Ok(())
+}
+
+fn named(name: Option<&str>) -> Vec<Setting> {
+    let mut settings = name.map_or_else(all, find);
+    let tools = cli_tools::TABLE.iter().map(|tool| (tool.name, tool.options));
+    for (tool, options) in tools.chain([("TOOL", &COMMON[..])]) {
+        if name.is_none_or(|name| name == tool) {
+            settings.extend(options.iter().map(|option| of_tool(tool, option)));
+        }
+    }
+    // An option with several letters is in its table once for each.
+    settings.dedup_by(|next, first| (next.area, &next.name) == (first.area, &first.name));
+    settings
+}
+
+fn of_tool(tool: &str, option: &Opt) -> Setting {
+    let (about, idle) = match option.effect {
+        Effect::Implied(why) if option.help.is_empty() => (why, None),
+        Effect::Read | Effect::Implied(_) => (option.help, None),
+        Effect::Idle(why) => (option.help, Some(why)),
+    };
+    Setting {
+        area: OF_TOOLS,
+        name: format!("{tool} --{}", option.long),
+        former: None,
+        kind: if option.value == Value::No { "boolean" } else { "string" },
+        choices: Vec::new(),
+        default: None,
+        unit: None,
+        about: if about.is_empty() {
+            "For older scripts; not in the help of the tool"
+        } else {
+            about
+        },
+        read_by: idle.is_none().then_some("tool"),
+        idle,
+    }
+}
+
+/// One line for each setting, area by area.
+fn list(settings: &[Setting]) -> String {
+    let mut lines = Vec::new();
+    for area in settings.chunk_by(|a, b| a.area == b.area) {
+        lines.push(format!("\n{}: {}", area[0].area, counts(area)));
+        for setting in area {
+            let mark = if setting.idle.is_some() { " (without effect)" } else { "" };
+            lines.push(format!("  {:<34} {}{mark}", setting.name, setting.about));
+        }
+    }
+    format!("{}\n\nIn all: {}\n", lines.join("\n"), counts(settings))
+}
+
+fn counts(settings: &[Setting]) -> String {
+    let idle = settings.iter().filter(|setting| setting.idle.is_some()).count();
+    format!("{} in force, {idle} without effect", settings.len() - idle)
 }
 
 fn details(setting: &Setting) -> String {
@@ -60,5 +109,19 @@ mod tests {
         assert!(text.contains("\n  Without effect: the limits"), "{text}");
         assert!(of("no-quorum-policy").contains("\n  In force: read by the scheduler\n"));
         assert!(of("totem.token").contains("Unit: milliseconds\n  Default: 3000"));
+    }
+
+    #[test]
+    fn the_options_of_tools_are_described_and_counted_as_well() {
+        let options = named(Some("cts-exec-helper"));
+        let of = |name: &str| details(options.iter().find(|s| s.name.ends_with(name)).unwrap());
+        assert!(of("--listen").contains("In force: read by the tool"));
+        assert!(of("--tls").contains("Without effect: the executor is on this host"));
+        let count = format!("{} in force, 1 without effect", options.len() - 1);
+        assert!(list(&options).ends_with(&format!("In all: {count}\n")));
+        let everything = list(&named(None));
+        for line in ["\ncluster option: ", "\n  crm_mon --one-shot ", "\n  TOOL --help "] {
+            assert_eq!(everything.matches(line).count(), 1, "{line}");
+        }
     }
 }
