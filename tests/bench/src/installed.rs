@@ -12,6 +12,6 @@ pub(crate) fn other_on_path(name: &str) -> anyhow::Result<Option<PathBuf>> {
     let Some(found) = found.into_iter().find(|file| file.is_file()) else { return Ok(None) };
     let version = Command::new(&found).arg("--version").output();
     let version = version.with_context(|| format!("run {}", found.display()))?;
-    let ours = version.stdout.starts_with(b"Systole");
+    let ours = String::from_utf8_lossy(&version.stdout).contains("Systole");
     Ok((!ours && version.status.success()).then_some(found))
 }

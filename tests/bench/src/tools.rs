@@ -217,20 +217,22 @@ fn named(tool: &str, words: &[&str]) -> String {
 
 fn with_files(runs: usize) -> anyhow::Result<Vec<Times>> {
     let folder = tempfile::tempdir()?;
-    let path = folder.path().join("cib.xml");
+    let [path, copy] = ["cib.xml", "copy.xml"].map(|name| folder.path().join(name));
     let mut all = Vec::new();
     for (tool, words) in TOOLS {
         // Each begins with the same file.
         let shape =
             Shape { nodes: 3, resources: 30, state: State::Cold, spread: None, independent: false };
         shape.write(&mut std::fs::File::create(&path)?)?;
+        // An older release may refuse a file that a newer one has written.
+        std::fs::copy(&path, &copy)?;
         let env = ("CIB_file", path.as_path());
         let other = installed::other_on_path(tool)?;
         let mut times = (Vec::new(), Vec::new());
         for _ in 0..runs {
             times.0.push(once(&tests_lab::systole(), tool, words, env)?);
             if let Some(other) = &other {
-                times.1.push(once(other, tool, words, env)?);
+                times.1.push(once(other, tool, words, ("CIB_file", copy.as_path()))?);
             }
         }
         let total = times.0.iter().sum();
