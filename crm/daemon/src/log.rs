@@ -224,3 +224,16 @@ fn severity(level: &Level) -> Severity {
         _ => Severity::LOG_DEBUG,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_has_the_time_as_precisely_as_configured() {
+        let form = |timestamp| time(timestamp).replace(|c: char| c.is_ascii_digit(), "0");
+        assert_eq!(form(Timestamp::Off), "");
+        assert_eq!(form(Timestamp::Seconds), "0000-00-00T00:00:00Z ");
+        assert_eq!(form(Timestamp::Milliseconds), "0000-00-00T00:00:00.000Z ");
+    }
+}
