@@ -8,10 +8,10 @@ use crm_ipc::ATTRIBUTES;
 use regex::Regex;
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
-use crate::cib::env;
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::ask_part;
+use crate::nvattrs;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -54,7 +54,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
     let names = Names::of(given)?;
     // An agent has been told which node it is called for.
-    let called_for = env("OCF_RESKEY_CRM_meta_on_node").unwrap_or_default();
+    let called_for = nvattrs::node_of_agent().unwrap_or_default();
     let node = given.get("node").unwrap_or(&called_for);
     if given.has("query") {
         let of = if given.has("all") { None } else { Some(node.to_string()) };

@@ -169,7 +169,9 @@ fn prepare(
     };
     if !matches!(section, "crm_config" | "tickets" | "rsc_defaults" | "op_defaults") {
         let target = match uname.as_deref() {
-            Some("auto" | "localhost") | None => nvattrs::local_node(),
+            Some("auto" | "localhost") | None => {
+                nvattrs::node_of_agent().unwrap_or_else(nvattrs::local_node)
+            }
             Some(name) => name.to_string(),
         };
         let (id, remote) = nvattrs::node_id(cib, &target).map_err(|e| match e.kind {

@@ -315,6 +315,15 @@ pub fn node_id(cib: &mut dyn Cib, uname: &str) -> Result<(String, bool), StoreEr
     Err(ErrorKind::NoSuchItem.into())
 }
 
+/// The node whose attributes an agent means unless it names one: the node that it is called for, or the host
+/// of its container if the resource has `container-attribute-target=host`. `None` outside of agents.
+pub(crate) fn node_of_agent() -> Option<String> {
+    let meta = |name: &str| crate::cib::env(&format!("OCF_RESKEY_CRM_meta_{name}"));
+    let target = meta("container_attribute_target");
+    let uses_host = target.is_some_and(|target| target.eq_ignore_ascii_case("host"));
+    meta("physical_host").filter(|_| uses_host).or_else(|| meta("on_node"))
+}
+
 /// The name of the local node: what the cluster has told an agent, or the host name.
 pub fn local_node() -> String {
     for name in ["OCF_RESKEY_CRM_meta_on_node", "OCF_RESKEY_CRM_meta_physical_host"] {

@@ -102,6 +102,17 @@ impl Site {
         cluster.must("node1", "resource delete teller");
     }
 
+    /// An agent in a container may mean the attributes of its host.
+    fn sets_attributes_of_a_host(&self) {
+        let agent = format!(
+            "OCF_RESKEY_CRM_meta_on_node={FAR} OCF_RESKEY_CRM_meta_physical_host=node2 \
+             OCF_RESKEY_CRM_meta_container_attribute_target=host"
+        );
+        self.cluster.sh(FAR, &format!("{agent} attrd_updater -n guests -U 1")).unwrap();
+        let told = self.cluster.sh(FAR, "attrd_updater -Q -A -n guests").unwrap();
+        assert_eq!(told.trim(), "name=\"guests\" host=\"node2\" value=\"1\"");
+    }
+
     /// Standby, maintenance, and a loss of power.
     fn is_managed(&self) {
         let cluster = &self.cluster;
@@ -281,6 +292,7 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
     cluster.sh("node1", &format!("cibadmin --create -o configuration -X \"{alerts}\"")).unwrap();
     site.is_managed();
     site.serves_agents();
+    site.sets_attributes_of_a_host();
     site.is_fenced_by_hand();
     site.falls_silent();
     site.has_permissions_of_its_own();
