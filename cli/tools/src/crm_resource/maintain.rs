@@ -61,6 +61,10 @@ fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), T
     for ix in list {
         let rsc = work.cluster.rsc(ix);
         let id = rsc.history_id.as_deref().unwrap_or(&rsc.def.id).to_string();
+        // A node that was shut down has no history to show. To name it releases the resource from it.
+        if !failed_only && rsc.locked_to.is_some() && rsc.locked_to == work.node {
+            done.extend(host.clone().map(|name| (id.clone(), name)));
+        }
         for history in &work.cluster.view.history {
             let name = work.cluster.node(history.node).name.to_string();
             let known = history.resources.iter().any(|r| *r.id == *id);
