@@ -99,6 +99,14 @@ pub enum Update {
         /// The resource.
         resource: String,
     },
+    /// A resource no longer waits for a remote node that was shut down. Nothing changes unless it is locked
+    /// to that node, and known not to run there.
+    Unlock {
+        /// The node's id.
+        node: String,
+        /// The resource.
+        resource: String,
+    },
     /// A single entry of an operation history no longer applies.
     ForgetOperation {
         /// The node's id.
@@ -283,6 +291,7 @@ impl Update {
             Update::ForgetHistory { node, resource } => {
                 vec![Edit::Delete { xpath: resource_path(node, resource) }]
             }
+            Update::Unlock { node, resource } => vec![unlock(node, resource)],
             Update::ForgetOperation { node, resource, id } => {
                 let resource = resource_path(node, resource);
                 vec![Edit::Delete { xpath: format!("{resource}/lrm_rsc_op[@id={}]", quoted(id)) }]
@@ -325,6 +334,15 @@ fn state_path(node: &str) -> String {
 
 fn resource_path(node: &str, resource: &str) -> String {
     format!("{}/lrm/lrm_resources/lrm_resource[@id={}]", state_path(node), quoted(resource))
+}
+
+/// The conditions are part of the change, as a member may have connected to the node in the meantime.
+fn unlock(node: &str, resource: &str) -> Edit {
+    let (path, last) = (resource_path(node, resource), quoted(&format!("{resource}_last_0")));
+    let inactive = "@rc-code='7' or (@operation='stop' and @rc-code='0')";
+    let idle = "not(lrm_rsc_op[@op-status='-1'])";
+    let xpath = format!("{path}[@shutdown-lock > 0][lrm_rsc_op[@id={last}][{inactive}]][{idle}]");
+    Edit::Delete { xpath }
 }
 
 fn configured(nodes: &[NodeIdentity]) -> Doc {
@@ -591,6 +609,27 @@ mod tests {
                    </nodes>";
         let update = Update::Standby { node: node(), standby: true };
         assert_eq!(update.edits(), [deleted(path), merged("nodes", xml)]);
+    }
+
+    #[test]
+    fn only_what_is_locked_and_does_not_run_is_unlocked() {
+        let edits = Update::Unlock { node: "far".into(), resource: "db".into() }.edits();
+        let [Edit::Delete { xpath }] = &edits[..] else { panic!("{edits:?}") };
+        let is_unlocked = |lock: u64, operation: &str, code: i32, more: &str| {
+            let cib = format!(
+                "<cib><status><node_state id='far'><lrm><lrm_resources><lrm_resource id='db' \
+                 shutdown-lock='{lock}'><lrm_rsc_op id='db_last_0' operation='{operation}' \
+                 rc-code='{code}'/>{more}</lrm_resource></lrm_resources></lrm></node_state>\
+                 </status></cib>"
+            );
+            let cib = Doc::parse(&cib).unwrap();
+            !cib_xml::XPath::parse(xpath).unwrap().select(&cib).unwrap().is_empty()
+        };
+        assert!(is_unlocked(5, "stop", 0, "") && is_unlocked(5, "monitor", 7, ""));
+        assert!(!is_unlocked(0, "stop", 0, ""), "it is not locked");
+        assert!(!is_unlocked(5, "stop", 1, ""), "its stop has failed");
+        let starts = "<lrm_rsc_op id='db_start_0' operation='start' op-status='-1'/>";
+        assert!(!is_unlocked(5, "stop", 0, starts), "its start is under way");
     }
 
     #[test]

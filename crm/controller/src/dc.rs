@@ -197,7 +197,7 @@ impl Dc {
             // Whatever failed there may be retried immediately.
             Input::Cleaned { node, resource } => {
                 self.retries.forget(Some(&node), resource.as_deref());
-                if let Some(node) = cluster.node_id(&node) {
+                if let Some(resource) = resource {
                     self.release(cluster, node, resource);
                 }
             }
@@ -541,13 +541,17 @@ impl Dc {
     }
 
     /// An operator has somebody forget a resource who is not there. If the node is known to be
-    /// down, this releases the resource from its lock to the node.
-    fn release(&mut self, cluster: &Cluster, node: NodeId, resource: Option<String>) {
-        let down = cluster.presence(node, false) == Some(Presence::Lost { known_down: true });
-        if let Some(resource) = resource.filter(|_| down) {
-            self.forget_absent(node, resource);
-            self.want("a resource is no longer locked to a node");
+    /// down, or is a remote node without a connection, this releases the resource from its lock to the node.
+    fn release(&mut self, cluster: &Cluster, node: String, resource: String) {
+        let down = Some(Presence::Lost { known_down: true });
+        match cluster.node_id(&node) {
+            Some(id) if cluster.presence(id, false) == down => self.forget_absent(id, resource),
+            None if cluster.remotes.router(&node).is_none() => {
+                self.effects.push_back(Effect::Cib(vec![cib::Update::Unlock { node, resource }]));
+            }
+            _ => return,
         }
+        self.want("a resource is no longer locked to a node");
     }
 
     /// Deletes the history of a resource on a node that cannot do so itself.

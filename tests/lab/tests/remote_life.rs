@@ -276,6 +276,24 @@ impl Site {
         self.wait_far("the remote node is back");
         assert!(cluster.fenced(began).is_empty(), "it has left in order");
     }
+
+    /// With `shutdown-lock`, its resource waits until it is connected again, or until an operator says otherwise.
+    fn keeps_its_resource_while_it_is_disconnected(&self) {
+        let cluster = &self.cluster;
+        let disconnect = || {
+            cluster.settle();
+            cluster.must("node1", &format!("resource disable {FAR} --wait=100"));
+            cluster.settle();
+            assert!(self.homes().is_empty(), "it waits for its node");
+        };
+        cluster.must("node1", "property set shutdown-lock=true");
+        disconnect();
+        cluster.must("node1", &format!("resource enable {FAR}"));
+        self.wait_far("its node is back");
+        disconnect();
+        cluster.sh("node2", &format!("crm_resource --refresh -r app -N {FAR}")).unwrap();
+        self.wait_near("it is released");
+    }
 }
 
 #[test]
@@ -320,4 +338,5 @@ fn so_is_one_with_the_daemon_of_debian() {
     site.is_managed();
     site.serves_agents();
     site.is_disconnected_by_hand();
+    site.keeps_its_resource_while_it_is_disconnected();
 }

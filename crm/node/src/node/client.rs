@@ -241,7 +241,14 @@ impl Node {
         let members = members.map(|(id, name)| (*id, name.clone(), None));
         let remotes = self.controller.remote_nodes().filter(|(name, _)| is_meant(name));
         let remotes = remotes.map(|(name, router)| (router, name.clone(), Some(name.clone())));
-        let targets: Vec<(NodeId, String, Option<String>)> = members.chain(remotes).collect();
+        let mut targets: Vec<(NodeId, String, Option<String>)> = members.chain(remotes).collect();
+        // No member speaks for a remote node that was shut down, but the DC hears of this as well.
+        if let (Some(name), Some(resource)) = (&node, &resource)
+            && targets.is_empty()
+            && self.is_locked_to(name, resource)
+        {
+            targets.push((self.setup.local, name.clone(), Some(name.clone())));
+        }
         if targets.is_empty() {
             let name = node.unwrap_or_default();
             // What it has recorded is needed until somebody can look.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use cib_model::RecordedNode;
+use cib_model::write::ResourceRecord;
 use crm_executor::{Executor, Report, StartedWith};
 use membership_base::Instant;
 
@@ -128,9 +129,20 @@ impl Node {
             return;
         }
         let node = operation.resource.clone();
-        let is_it = |state: &RecordedNode<'_>| state.is_remote() && state.id() == Some(&node);
-        let state = RecordedNode::all(self.cib().root()).find(is_it);
-        let resources = state.map(RecordedNode::history).unwrap_or_default();
+        let resources = self.remote_history(&node);
         self.controller.handle(now, crm_controller::Input::RemoteHistory { node, resources });
+    }
+
+    /// Whether a resource waits for this remote node, which was shut down (`shutdown-lock`).
+    pub(super) fn is_locked_to(&self, node: &str, resource: &str) -> bool {
+        let since = self.remote_history(node).get(resource).and_then(|record| record.shutdown_lock);
+        since.is_some_and(|since| since > 0)
+    }
+
+    /// What the CIB has about the resources of a remote node.
+    fn remote_history(&self, node: &str) -> BTreeMap<String, ResourceRecord> {
+        let is_it = |state: &RecordedNode<'_>| state.is_remote() && state.id() == Some(node);
+        let state = RecordedNode::all(self.cib().root()).find(is_it);
+        state.map(RecordedNode::history).unwrap_or_default()
     }
 }

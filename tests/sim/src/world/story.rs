@@ -424,6 +424,10 @@ impl World {
             ["clean", "up", resource] => {
                 Request::ForgetResource { node: None, resource: Some(resource.to_owned()) }
             }
+            ["clean", "up", resource, "on", node] => Request::ForgetResource {
+                node: Some(node.to_owned()),
+                resource: Some(resource.to_owned()),
+            },
             ["fence", node] => Request::Fence {
                 target: node.to_owned(),
                 action: "reboot".to_owned(),
