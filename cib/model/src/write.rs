@@ -81,6 +81,8 @@ pub enum Update {
     Remote(String, RemotePresence),
     /// Whether the remote node with this name is in maintenance.
     RemoteMaintenance(String, bool),
+    /// Whether the remote node with this name is in standby.
+    RemoteStandby(String, bool),
     /// The node with this id is about to leave in good order.
     ExpectedDown(String),
     /// Entries of a node's operation history, by resource. Other entries stay.
@@ -242,6 +244,7 @@ impl Update {
                 | Update::Removed(_)
                 | Update::BootstrapOptions { .. }
                 | Update::Standby { .. }
+                | Update::RemoteStandby(..)
         )
     }
 
@@ -300,7 +303,11 @@ impl Update {
                 let block = if *utilization { "utilization" } else { "instance_attributes" };
                 vec![attribute(node, (block, set.as_deref()), name, value.as_deref())]
             }
-            Update::Standby { node, standby } => standby_edits(node, *standby),
+            Update::Standby { node, standby } => standby_edits(node, &[], *standby),
+            Update::RemoteStandby(name, standby) => {
+                let node = NodeIdentity { id: name.clone(), name: name.clone() };
+                standby_edits(&node, &[("type", "remote")], *standby)
+            }
         }
     }
 }
@@ -522,7 +529,8 @@ fn attribute(
 }
 
 /// The attribute may be in any block of the node, but only once.
-fn standby_edits(node: &NodeIdentity, standby: bool) -> Vec<Edit> {
+/// `more` are further attributes of the node's element, which may not exist yet.
+fn standby_edits(node: &NodeIdentity, more: &[(&str, &str)], standby: bool) -> Vec<Edit> {
     let id = quoted(&node.id);
     let xpath = format!(
         "/cib/configuration/nodes/node[@id={id}]/instance_attributes/nvpair[@name='standby']"
@@ -531,10 +539,11 @@ fn standby_edits(node: &NodeIdentity, standby: bool) -> Vec<Edit> {
     let Some(element) = doc.root().child("node").map(|element| element.id()) else {
         return Vec::new();
     };
-    let set = format!("nodes-{}", node.id);
-    let block = add(&mut doc, element, "instance_attributes", &[("id", &set)]);
+    set(&mut doc, Some(element), more);
+    let block_id = format!("nodes-{}", node.id);
+    let block = add(&mut doc, element, "instance_attributes", &[("id", &block_id)]);
     let value = if standby { "on" } else { "off" };
-    let pair = format!("{set}-standby");
+    let pair = format!("{block_id}-standby");
     add(&mut doc, block, "nvpair", &[("id", &pair), ("name", "standby"), ("value", value)]);
     vec![Edit::Delete { xpath }, Edit::Merge { section: "nodes", xml: text(&doc) }]
 }
@@ -609,6 +618,16 @@ mod tests {
                    </nodes>";
         let update = Update::Standby { node: node(), standby: true };
         assert_eq!(update.edits(), [deleted(path), merged("nodes", xml)]);
+    }
+
+    /// Otherwise it would be taken for a member that is missing, and be fenced.
+    #[test]
+    fn a_remote_node_in_standby_is_configured_as_a_remote_one() {
+        let edits = Update::RemoteStandby("far".into(), true).edits();
+        let xml = "<nodes><node id=\"far\" uname=\"far\" type=\"remote\"><instance_attributes \
+                   id=\"nodes-far\"><nvpair id=\"nodes-far-standby\" name=\"standby\" \
+                   value=\"on\"/></instance_attributes></node></nodes>";
+        assert_eq!(edits.last(), Some(&merged("nodes", xml)));
     }
 
     #[test]

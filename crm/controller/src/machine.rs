@@ -123,6 +123,7 @@ impl Controller {
             Input::RemoteLost { node, reason, maintenance, claimed } => {
                 self.remote_lost(&node, &reason, maintenance, claimed);
             }
+            Input::RemoteStartState { node, standby } => self.remote_starts_in(node, standby),
             Input::RemoteHistory { node, resources } => self.recorded = Some((node, resources)),
             Input::Metadata { agent, text } => {
                 self.agents.insert(agent, AgentTraits::from_metadata(&text));

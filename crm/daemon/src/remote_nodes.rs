@@ -190,6 +190,12 @@ impl RemoteNodes {
             let connecting = Link::connect(node, server, port, &self.access, stage);
             let failure = match timeout_at(deadline, connecting).await {
                 Ok(Ok(link)) => {
+                    // A connection that only moves finds the node at work.
+                    let begins = operation.action == "start";
+                    if let Some(standby) = link.start_standby.filter(|_| begins) {
+                        let state = Input::RemoteStartState { node: node.clone(), standby };
+                        self.sender.send(Incoming::Node(state)).await;
+                    }
                     self.add(node, link);
                     info!("connected to the remote node {node} at {server}, port {port}");
                     return Outcome::done(code::OK);

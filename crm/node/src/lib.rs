@@ -208,6 +208,14 @@ pub enum Input {
         /// The output.
         text: String,
     },
+    /// A remote node that was just connected asks to begin in a certain state (`PCMK_node_start_state`); sent
+    /// before the end of the connection's start.
+    RemoteStartState {
+        /// The remote node.
+        node: String,
+        /// Whether that is standby.
+        standby: bool,
+    },
     /// The connection to a remote node broke by itself. What was running there goes on, and its runs
     /// are not reported any more.
     RemoteLost {

@@ -220,6 +220,7 @@ impl Node {
             }
             Input::RemoteFinished { .. }
             | Input::RemoteMetadata { .. }
+            | Input::RemoteStartState { .. }
             | Input::RemoteLost { .. } => self.remote_input(now, input),
             Input::FenceAgentFinished { run, result } => {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });

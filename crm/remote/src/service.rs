@@ -154,7 +154,7 @@ pub struct Service {
 
 impl Service {
     /// `started` is what an earlier daemon on this host has left running. A node that wants to begin
-    /// in a certain state (`standby`) says so to clusters that ask.
+    /// in a certain state (`standby`) says so to clusters that connect, until one has had an agent called.
     pub fn new(started: BTreeMap<String, StartedWith>, start_state: Option<String>) -> Service {
         Service {
             executor: Executor::new(started),
@@ -313,7 +313,8 @@ impl Service {
             token,
             protocol: PROTOCOL.to_owned(),
             uptime_s: Some(now.as_millis() / 1000),
-            start_state: self.start_state.clone(),
+            // Otherwise the loss of a cluster node would put a node that is at work into standby.
+            start_state: self.start_state.clone().filter(|_| self.last_call == 0),
         };
         let major = |version: &str| version.split('.').next().map(str::to_owned);
         if major(protocol) != major(PROTOCOL) {

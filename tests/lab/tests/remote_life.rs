@@ -85,7 +85,12 @@ impl Site {
     }
 
     fn start_daemon(&self) {
-        self.cluster.spawn(FAR, &["sh", DAEMON]).unwrap();
+        self.start_daemon_in("default");
+    }
+
+    fn start_daemon_in(&self, state: &str) {
+        let state = format!("PCMK_node_start_state={state}");
+        self.cluster.spawn(FAR, &["env", &state, "sh", DAEMON]).unwrap();
         self.cluster.wait("it listens", || self.cluster.sh(FAR, "ss -ltn | grep :3121").is_ok());
         self.cluster.sh("node1", &format!("crm_resource --refresh -r {FAR}")).unwrap();
     }
@@ -250,7 +255,14 @@ impl Site {
         cluster.settle();
         self.end_daemon("systole remote");
         self.wait_near("it has moved before the remote daemon ended");
-        self.start_daemon();
+        self.start_daemon_in("standby");
+        let in_standby = format!("RemoteNode {FAR}: standby");
+        cluster.wait("it is back in standby", || {
+            cluster.sh("node1", "crm_mon -1").is_ok_and(|seen| seen.contains(&in_standby))
+        });
+        cluster.settle();
+        assert!(!self.homes().contains(&FAR), "nothing is started there");
+        cluster.must("node1", &format!("node unstandby {FAR}"));
         self.wait_far("the remote node is back");
 
         cluster.must("node1", "property set shutdown-lock=true");

@@ -52,6 +52,15 @@ impl Controller {
         }
     }
 
+    /// A remote node asks to begin in standby, or not. That is in the CIB before anybody hears of the
+    /// connection, so nothing is started there in between.
+    pub(super) fn remote_starts_in(&mut self, node: String, standby: bool) {
+        let state = if standby { "in standby" } else { "online" };
+        let text = format!("remote node {node} begins {state}, as its PCMK_node_start_state says");
+        self.log(Level::Notice, text);
+        self.effects.push_back(Effect::Cib(vec![Update::RemoteStandby(node, standby)]));
+    }
+
     /// A member reports that the connection to a remote node has changed.
     pub(super) fn note_connection(
         &mut self,

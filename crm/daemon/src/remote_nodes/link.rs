@@ -68,6 +68,8 @@ pub(super) struct Link {
     connection: Connection,
     /// What the remote node knows this client by.
     token: String,
+    /// Whether the remote node asks to begin in standby; `None` to leave that as it is.
+    pub(super) start_standby: Option<bool>,
     requests: u32,
     awaited: BTreeMap<u32, Awaited>,
     runs: BTreeMap<RunId, Run>,
@@ -101,6 +103,7 @@ impl Link {
             node: node.to_owned(),
             connection,
             token: String::new(),
+            start_standby: None,
             requests: 0,
             awaited: BTreeMap::new(),
             runs: BTreeMap::new(),
@@ -125,7 +128,7 @@ impl Link {
             let answer = Answer::parse(&self.connection.next().await?);
             let answer = answer.map_err(|error| Failure::Foreign(error.to_string()))?;
             let Answer::Reply(Reply { result, body, .. }) = answer else { continue };
-            let Body::Registered { token, protocol, .. } = body else {
+            let Body::Registered { token, protocol, start_state, .. } = body else {
                 return Err(Failure::Foreign("it does not answer the registration".to_owned()));
             };
             let major = |version: &str| version.split('.').next().map(str::to_owned);
@@ -136,6 +139,11 @@ impl Link {
                 )));
             }
             self.token = token;
+            self.start_standby = match &*start_state.unwrap_or_default().to_ascii_lowercase() {
+                "standby" => Some(true),
+                "online" => Some(false),
+                _ => None,
+            };
             return Ok(());
         }
     }

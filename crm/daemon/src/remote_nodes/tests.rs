@@ -147,6 +147,46 @@ async fn a_lost_connection_is_told_once_and_then_everything_fails_with_the_reaso
     assert!(outcome.reason.contains("the connection to far is lost"), "{outcome:?}");
 }
 
+/// A remote node that answers the registration with this version and this state to begin in, and nothing else.
+async fn registers(
+    stream: TcpStream,
+    access: Access,
+    version: &'static str,
+    state: Option<&'static str>,
+) {
+    let mut connection = Connection::accept(stream, access, LIMIT).await.unwrap();
+    let request = Request::parse(&connection.next().await.unwrap()).unwrap();
+    let (token, protocol) = ("t".to_owned(), version.to_owned());
+    let start_state = state.map(str::to_owned);
+    let body = Body::Registered { token, protocol, uptime_s: None, start_state };
+    let reply = Reply { to: request.id, call: 0, result: 0, body };
+    connection.send(&Answer::Reply(reply).to_xml()).unwrap();
+    let _ = connection.next().await;
+}
+
+/// Versions with the same first number work together.
+#[tokio::test]
+async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_moves() {
+    let folder = tempfile::tempdir().unwrap();
+    let (nodes, mut receiver) = cluster(&folder);
+    let cases = [
+        ("start", "1.0", None),
+        ("migrate_from", "1.2", Some("online")),
+        ("start", "1.2", Some("Standby")),
+    ];
+    for (action, version, state) in cases {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, access) = (listener.local_addr().unwrap().port(), access(&folder, "ours"));
+        tokio::spawn(async move {
+            registers(listener.accept().await.unwrap().0, access, version, state).await;
+        });
+        let connects = Operation { timeout_ms: 60_000, ..operation("far", action, port) };
+        assert_eq!(nodes.act(&connects).await, Outcome::done(code::OK), "{version}");
+    }
+    let told = next(&mut receiver).await;
+    assert!(matches!(told, Input::RemoteStartState { node, standby: true } if node == "far"));
+}
+
 /// What a start says if the peer does this with the connection.
 async fn refusal<F: Future<Output = ()> + Send + 'static>(
     nodes: &RemoteNodes,
@@ -185,15 +225,7 @@ async fn a_start_says_what_is_wrong_with_the_peer() {
         let _ = connection.next().await;
         let _ = connection.next().await;
     });
-    let newer = refusal(&nodes, |stream| async move {
-        let mut connection = Connection::accept(stream, also_ours, LIMIT).await.unwrap();
-        let request = Request::parse(&connection.next().await.unwrap()).unwrap();
-        let (token, protocol) = ("t".to_owned(), "2.0".to_owned());
-        let body = Body::Registered { token, protocol, uptime_s: None, start_state: None };
-        let reply = Reply { to: request.id, call: 0, result: 0, body };
-        connection.send(&Answer::Reply(reply).to_xml()).unwrap();
-        let _ = connection.next().await;
-    });
+    let newer = refusal(&nodes, |stream| registers(stream, also_ours, "2.0", None));
     let told = tokio::join!(nobody, silent, noise, other_key, garbage, newer);
     let told = [told.0, told.1, told.2, told.3, told.4, told.5];
     let expected = [

@@ -68,6 +68,10 @@ impl Node {
             Input::RemoteMetadata { agent, text, .. } => {
                 self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
             }
+            Input::RemoteStartState { node, standby } => {
+                let state = crm_controller::Input::RemoteStartState { node, standby };
+                self.controller.handle(now, state);
+            }
             Input::RemoteLost { node, reason, claimed } => {
                 let is_it = |state: &RecordedNode<'_>| state.id() == Some(&node);
                 let state = RecordedNode::all(self.cib().root()).find(is_it);

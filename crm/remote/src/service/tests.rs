@@ -256,6 +256,20 @@ fn a_cluster_that_relies_on_a_watchdog_here_gets_its_resources_stopped() {
 }
 
 #[test]
+fn the_state_to_begin_in_is_told_only_until_the_node_is_at_work() {
+    let mut rig = Rig::connected();
+    rig.service.start_state = Some("standby".to_owned());
+    let told = |rig: &mut Rig| {
+        let (_, body) = rig.service.register(Instant(0), SECOND, "c".to_owned(), "1.2", false);
+        let Body::Registered { start_state, .. } = body else { panic!("{body:?}") };
+        start_state
+    };
+    assert_eq!(told(&mut rig).as_deref(), Some("standby"));
+    rig.execute("monitor", 0);
+    assert_eq!(told(&mut rig), None);
+}
+
+#[test]
 fn a_cluster_with_another_protocol_is_refused() {
     let mut rig = Rig::new();
     rig.input(Input::Connected(FIRST));
