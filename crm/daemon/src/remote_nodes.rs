@@ -184,7 +184,7 @@ impl RemoteNodes {
         if let Some(old) = old {
             close(old).await;
         }
-        let mut refusals = 0;
+        let (mut refusals, mut foreign) = (0, None);
         loop {
             let (stage, progress) = watch::channel("it does not answer");
             let connecting = Link::connect(node, server, port, &self.access, stage);
@@ -201,7 +201,11 @@ impl RemoteNodes {
                     return Outcome::done(code::OK);
                 }
                 Ok(Err(failure)) => failure,
-                Err(_) => Failure::Other((*progress.borrow()).to_owned()),
+                // The last attempt may have had too little time to find out the same again.
+                Err(_) => match foreign.take() {
+                    Some(earlier) => earlier,
+                    None => Failure::Other((*progress.borrow()).to_owned()),
+                },
             };
             let reason = format!("cannot connect to {server}, port {port}: {failure}");
             match failure {
@@ -219,6 +223,7 @@ impl RemoteNodes {
             if Instant::now() + PAUSE >= deadline {
                 return Outcome::broken(Status::Error, code::ERROR, reason);
             }
+            foreign = matches!(failure, Failure::Foreign(_)).then_some(failure);
             sleep(PAUSE).await;
         }
     }

@@ -240,3 +240,17 @@ async fn a_start_says_what_is_wrong_with_the_peer() {
         assert!(told.contains(expected), "{told}");
     }
 }
+
+#[tokio::test]
+async fn the_reason_is_not_lost_if_the_time_ends_during_another_attempt() {
+    let folder = tempfile::tempdir().unwrap();
+    let (nodes, _receiver) = cluster(&folder);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let start = Operation { timeout_ms: 4000, ..operation("far", "start", port) };
+    let ours = access(&folder, "ours");
+    // The next connection is never accepted.
+    let once = async { registers(listener.accept().await.unwrap().0, ours, "0.9", None).await };
+    let (outcome, ()) = tokio::join!(nodes.connect(&start), once);
+    assert!(outcome.reason.contains("its version 0.9 of the protocol"), "{outcome:?}");
+}
