@@ -35,6 +35,54 @@ make="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes 
 $make -subj /CN=authority -keyout ca.key -out ca.pem
 $make -subj /CN=node -CA ca.pem -CAkey ca.key -keyout node.key -out node.pem"#;
 
+/// Listens on six ports from 4001 on, and is no proper remote node on any of them. Its TLS is that of OpenSSL, with
+/// the certificates in the folder that is its argument. It notes each connection.
+const IMPOSTOR: &str = r#"
+import socket, ssl, struct, sys, threading
+
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(sys.argv[1] + "/node.pem", sys.argv[1] + "/node.key")
+context.load_verify_locations(sys.argv[1] + "/ca.pem")
+context.verify_mode = ssl.CERT_REQUIRED
+
+def registered(version):
+    text = b'<lrmd_reply lrmd_rc="0" lrmd_op="register" lrmd_clientid="t" lrmd_remote_msg_id="1" '
+    text += b'lrmd_remote_msg_type="reply" lrmd_protocol_version="%s"/>\0' % version
+    return struct.pack("<IIQQIIII", 0xBADADBBD, 1, 1, 0, 40 + len(text), 40, 0, len(text)) + text
+
+def answer(peer, has_tls, text):
+    try:
+        peer = context.wrap_socket(peer, server_side=True) if has_tls else peer
+        peer.sendall(text)
+        while peer.recv(4096):
+            pass
+    except OSError:
+        pass
+    peer.close()
+
+def serve(listener, has_tls, text):
+    while True:
+        peer, _ = listener.accept()
+        print("connected", flush=True)
+        threading.Thread(target=answer, args=(peer, has_tls, text)).start()
+
+ways = [(False, b"220 mail.example.org ESMTP\r\n"), (False, b""), (True, b"nothing like a frame"), (True, b"")]
+ways += [(True, registered(b"0.9")), (True, registered(b"2.0"))]
+for port, way in enumerate(ways, 4001):
+    threading.Thread(target=serve, args=(socket.create_server(("", port)), *way)).start()
+threading.Event().wait()
+"#;
+
+/// What the cluster says about each of these ports.
+const IMPOSTURES: [(u16, &str); 6] = [
+    (4001, "it does not speak the protocol of this cluster"),
+    (4002, "does not begin with TLS"),
+    (4003, "it does not speak the protocol of Pacemaker Remote"),
+    (4004, "does not answer the registration"),
+    (4005, "its version 0.9 of the protocol does not work"),
+    (4006, "its version 2.0 of the protocol does not work"),
+];
+
 struct Site {
     cluster: Cluster,
     _keys: tempfile::TempDir,
@@ -87,12 +135,17 @@ impl Site {
 
     /// Makes the connection, with this time for its start.
     fn connect(&self, timeout: &str) {
+        self.connect_as(CLIENT, 3121, timeout);
+    }
+
+    /// The same for a remote node with this name, at this port of the host.
+    fn connect_as(&self, name: &str, port: u16, timeout: &str) {
         let server = self.cluster.address(CLIENT).unwrap();
         let node = &self.cluster.nodes()[0];
         self.cluster.must(
             node,
             &format!(
-                "resource create {CLIENT} ocf:pacemaker:remote server={server} op start \
+                "resource create {name} ocf:pacemaker:remote server={server} port={port} op start \
                  timeout={timeout} op monitor interval=1s timeout=5s"
             ),
         );
@@ -101,6 +154,46 @@ impl Site {
     fn wait_connected(&self) {
         let online = format!("RemoteOnline: [ {CLIENT} ]");
         self.cluster.wait("the remote node is online", || self.status().contains(&online));
+    }
+
+    /// Waits until the status and the log say this about the connection to a port.
+    #[track_caller]
+    fn wait_told(&self, port: u16, reason: &str) {
+        let port = format!("port {port}: ");
+        let tells =
+            |text: &str| text.lines().any(|line| line.contains(&port) && line.contains(reason));
+        self.cluster.wait(&format!("the status says: {reason}"), || tells(&self.status()));
+        self.cluster.wait(&format!("the log says: {reason}"), || {
+            self.cluster
+                .sh("node1", "cat /var/log/pacemaker/pacemaker.log")
+                .is_ok_and(|log| tells(&log))
+        });
+    }
+
+    /// The cluster gives up on each of [`IMPOSTURES`]. A resource that would move to these nodes, as they have
+    /// none, does not notice.
+    fn is_not_fooled(&self, certificates: &str) {
+        let cluster = &self.cluster;
+        let impostor = "exec /usr/bin/python3 -c \"$1\" \"$2\" >/run/impostor.log";
+        cluster.spawn(CLIENT, &["sh", "-c", impostor, "impostor", IMPOSTOR, certificates]).unwrap();
+        cluster.must("node1", "resource create near ocf:systole:dummy op monitor interval=1s");
+        let started =
+            || cluster.sh("node1", "stat -c %.9Y.%i /run/resource-agents/dummy-near.state");
+        cluster.wait("the resource runs", || started().is_ok());
+        cluster.wait("it listens", || cluster.sh(CLIENT, "ss -ltn | grep -q :4006").is_ok());
+        cluster.settle();
+        let before = started().unwrap();
+        for (port, _) in IMPOSTURES {
+            self.connect_as(&format!("at-{port}"), port, "8s");
+        }
+        for (port, reason) in IMPOSTURES {
+            self.wait_told(port, reason);
+        }
+        cluster.settle();
+        let attempts = || cluster.sh(CLIENT, "wc -l </run/impostor.log").unwrap();
+        let made = attempts();
+        cluster.stays(Duration::from_secs(2), "it is not tried again", || attempts() == made);
+        assert_eq!(started().unwrap(), before, "the resource was left alone");
     }
 
     /// The cluster node that is connected to the remote node.
@@ -131,7 +224,7 @@ fn a_connection_says_what_is_wrong_until_it_works() {
     site.cluster.must("node1", "property set stonith-enabled=false");
     site.start_remoted("export PCMK_authkey_location=${PCMK_authkey_location%authkey}other\n");
     site.connect("8s");
-    site.cluster.wait("the wrong key is named", || site.status().contains("authkey is the same"));
+    site.wait_told(3121, "authkey is the same");
     site.end_remoted(Signal::SIGKILL);
     site.start_remoted("");
     site.cluster.sh("node1", &format!("crm_resource --cleanup -r {CLIENT}")).unwrap();
@@ -163,10 +256,10 @@ fn certificates_take_the_place_of_the_key() {
         let line = format!("{} exec systole remote >>/proc/1/fd/1 2>&1", set.concat());
         site.cluster.spawn(CLIENT, &["sh", "-c", &line]).unwrap();
     };
+    site.is_not_fooled(&folder("ours"));
     start("theirs");
     site.connect("8s");
-    let refused = || site.status().contains("certificate");
-    site.cluster.wait("a certificate of somebody else is refused, and named", refused);
+    site.wait_told(3121, "certificate");
     site.cluster.signal(CLIENT, "systole remote", Signal::SIGKILL).unwrap();
     site.cluster.wait("the remote daemon has ended", || {
         let all = site.cluster.processes(CLIENT).unwrap();
@@ -175,6 +268,19 @@ fn certificates_take_the_place_of_the_key() {
     start("ours");
     site.cluster.sh("node1", &format!("crm_resource --cleanup -r {CLIENT}")).unwrap();
     site.wait_connected();
+
+    // With TLS 1.2, a client learns during the handshake whether it is accepted.
+    let (server, ours) = (site.cluster.address(CLIENT).unwrap(), folder("ours"));
+    let openssl = |by: &str| {
+        let by = folder(by);
+        let line = format!(
+            "openssl s_client -tls1_2 -connect {server}:3121 -CAfile {ours}/ca.pem \
+             -verify_return_error -cert {by}/node.pem -key {by}/node.key </dev/null"
+        );
+        site.cluster.sh("node1", &line)
+    };
+    openssl("ours").unwrap();
+    assert!(openssl("theirs").is_err(), "the remote node demands a certificate of its authority");
 }
 
 #[test]
