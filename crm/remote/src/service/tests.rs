@@ -271,10 +271,13 @@ fn the_state_to_begin_in_is_told_only_until_the_node_is_at_work() {
 
 #[test]
 fn a_cluster_with_another_protocol_is_refused() {
-    let mut rig = Rig::new();
-    rig.input(Input::Connected(FIRST));
-    let (client, protocol) = ("c".to_owned(), "2.0".to_owned());
-    let register = Command::Register { client, protocol, serves_tools: true };
-    assert_eq!(rig.ask(FIRST, register), Some(-errno::PROTO));
-    assert_eq!(rig.service.server(), None);
+    for (version, works) in [("0.9", false), ("1.0", true), ("1.2", true), ("2.0", false)] {
+        let mut rig = Rig::new();
+        rig.input(Input::Connected(FIRST));
+        let (client, protocol) = ("c".to_owned(), version.to_owned());
+        let register = Command::Register { client, protocol, serves_tools: true };
+        let result = if works { 0 } else { -errno::PROTO };
+        assert_eq!(rig.ask(FIRST, register), Some(result), "{version}");
+        assert_eq!(rig.service.server().is_some(), works, "{version}");
+    }
 }

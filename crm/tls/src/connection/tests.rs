@@ -74,6 +74,17 @@ async fn messages_of_any_size_arrive_with_a_key_as_long_as_pacemaker_makes_it() 
 }
 
 #[tokio::test]
+async fn the_key_works_if_either_side_has_only_tls_1_2() {
+    let folder = tempfile::tempdir().unwrap();
+    let key = key(&folder, 7, 4096);
+    let (new, old) = (with_key(&key, ""), with_key(&key, "NORMAL:-VERS-TLS1.3"));
+    for (client, server) in [(&new, &old), (&old, &new)] {
+        let (client, server) = connected(client, server).await;
+        assert_eq!((client.err(), server.err()), (None, None));
+    }
+}
+
+#[tokio::test]
 async fn a_wrong_key_is_named_as_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let (ours, theirs) = (key(&folder, 1, 256), key(&folder, 2, 256));
