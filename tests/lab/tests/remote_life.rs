@@ -147,6 +147,23 @@ impl Site {
         self.wait_far("it has booted");
     }
 
+    /// `crm_resource` finds a resource there, has it fail, and clears the failure.
+    fn is_known_to_tools(&self) {
+        let cluster = &self.cluster;
+        let tool = |line: &str| cluster.sh("node2", &format!("{line} -r app -N {FAR}")).unwrap();
+        let failures = || tool("crm_failcount -G -Q").trim().to_owned();
+        cluster.settle();
+        let place = cluster.sh("node2", "crm_resource --locate -r app").unwrap();
+        assert!(place.contains(&format!("is running on: {FAR}")), "{place}");
+        assert_eq!(failures(), "0");
+        tool("crm_resource --fail");
+        cluster.wait("the failure is counted", || failures() == "1");
+        cluster.settle();
+        tool("crm_resource --cleanup");
+        cluster.wait("it is forgotten", || failures() == "0");
+        self.wait_far("it runs there");
+    }
+
     /// An operator has it restarted, which can be looked up there.
     fn is_fenced_by_hand(&self) {
         let cluster = &self.cluster;
@@ -179,7 +196,7 @@ impl Site {
         }
     }
 
-    /// Its tools have the permissions of a user with its name, who has none here.
+    /// Its tools have the permissions of a user with its name, who has none at first.
     fn has_permissions_of_its_own(&self) {
         let cluster = &self.cluster;
         cluster.sh(FAR, "cibadmin --query").unwrap();
@@ -190,6 +207,17 @@ impl Site {
         cluster.wait("its own attributes are allowed", || {
             cluster.sh("node1", "crm_mon -1 -A").is_ok_and(|seen| seen.contains("blue"))
         });
+        let reader = format!(
+            "<acls><acl_role id='reader'><acl_permission id='reads' kind='read' xpath='/cib'/>\
+             </acl_role><acl_target id='{FAR}'><role id='reader'/></acl_target></acls>"
+        );
+        cluster
+            .sh("node1", &format!("cibadmin --create -o configuration -X \"{reader}\""))
+            .unwrap();
+        cluster.wait("it may read", || cluster.sh(FAR, "cibadmin --query").is_ok());
+        let refusal = cluster.sh(FAR, "cibadmin --delete -X '<rsc_location id=\"there\"/>'");
+        let refusal = refusal.unwrap_err().to_string();
+        assert!(refusal.contains("Permission denied"), "{refusal}");
         cluster.must("node1", "property set enable-acl=false");
     }
 
@@ -323,6 +351,7 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
     site.is_managed();
     site.serves_agents();
     site.sets_attributes_of_a_host();
+    site.is_known_to_tools();
     site.is_fenced_by_hand();
     site.falls_silent();
     site.has_permissions_of_its_own();
