@@ -259,6 +259,15 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
         cluster.wait_for(PATIENCE, what, || replicas[0].answered_after(since).is_some());
     };
 
+    // The host's program is the first process, and cannot be changed from inside.
+    let read = |file: &str| {
+        cluster.sh(&home, &format!("podman exec site-podman-0 /bin/busybox cat {file}")).unwrap()
+    };
+    let (command, mounts) = (read("/proc/1/cmdline"), read("/proc/mounts"));
+    assert!(command.contains("/opt/systole/program"), "{command}");
+    let mount = mounts.lines().find(|line| line.contains(" /opt/systole/program "));
+    assert!(mount.is_some_and(|line| line.contains(" ro,")), "{mounts}");
+
     // Only the service fails.
     // One of its processes may just end by itself, which `killall` calls a failure.
     let kill = "podman exec site-podman-0 /bin/busybox killall httpd || true";
