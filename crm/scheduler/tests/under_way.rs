@@ -347,6 +347,43 @@ fn only_connections_are_migrated_to_and_from_remote_nodes() {
     assert!(!has("vm_migrate_to_0 far"), "{plan:?}");
 }
 
+#[test]
+fn only_cluster_nodes_run_fence_devices() {
+    let plan = running(
+        "node a\nnode far remote\nfencing\nagent far ocf:pacemaker:remote\nprimitive far\n\
+         agent switch stonith:fence_x\nprimitive switch\nprimitive db\nrunning far a\n\
+         location l1 switch far 1000\nlocation l2 db far 1000",
+    );
+    let has = |wanted: &str| plan.iter().any(|(key, _)| key == wanted);
+    assert!(has("db_start_0 far") && has("switch_start_0 a"), "{plan:?}");
+}
+
+#[test]
+fn a_guest_node_is_reached_as_the_options_of_its_machine_say() {
+    let cib = small::cib(
+        "node a\nnode inner guest\nprimitive vm remote-node=inner remote-addr=192.0.2.8 \
+         remote-port=3122 remote-connect-timeout=45s",
+    );
+    let flags = PlanFlags::to_carry_out();
+    let plan = schedule(&cib.into(), Time::from_epoch(small::NOW), flags, 1).transition;
+    let start = plan.synapses.iter().find(|synapse| synapse.action.key == "inner_start_0").unwrap();
+    let told = ["addr", "port", "CRM_meta_timeout"].map(|name| start.action.attribute(name));
+    assert_eq!(told, [Some("192.0.2.8"), Some("3122"), Some("45000")]);
+}
+
+#[test]
+fn the_connection_to_a_guest_node_migrates_with_its_machine_if_that_is_allowed() {
+    for allowed in [true, false] {
+        let plan = running(&format!(
+            "node a\nnode b\nnode inner guest\nagent inner ocf:pacemaker:remote\n\
+             primitive vm remote-node=inner allow-migrate=true remote-allow-migrate={allowed}\n\
+             running vm a\nrunning inner a\nlocation l vm b 100"
+        ));
+        let has = |wanted: &str| plan.iter().any(|(key, _)| key == wanted);
+        assert_eq!(has("inner_migrate_to_0 a"), allowed, "{plan:?}");
+    }
+}
+
 /// It runs in a machine that may still be up: the daemon of its host has just restarted.
 #[test]
 fn a_guest_node_is_not_given_up_before_its_machine_was_looked_for() {
