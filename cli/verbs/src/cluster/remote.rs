@@ -66,7 +66,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     let address = words.first().filter(is_address);
     let mut all = vec![format!("server={}", address.unwrap_or(name))];
     all.extend_from_slice(&words[usize::from(address.is_some())..]);
-    // Without one, the node is fenced again and again while it cannot be reached.
+    // Without one, a node that takes long to boot stays offline until somebody cleans up.
     if !all.iter().any(|word| word.starts_with("reconnect_interval=")) {
         all.insert(1, "reconnect_interval=60s".to_owned());
     }
