@@ -256,6 +256,9 @@ impl Site {
         cluster.wait("this one says why it has lost it", || {
             shows("node1", "another cluster has connected to it")
         });
+        let logged =
+            "grep -q 'another cluster has connected to it' /var/log/pacemaker/pacemaker.log";
+        cluster.wait("so does its log", || cluster.sh("node1", logged).is_ok());
         cluster.settle();
         // Their addresses with their ports, which are new for each connection.
         let clusters = "ss -tnH state established 'sport = :3121' | awk '{ print $NF }'";
