@@ -70,6 +70,8 @@ fn walk(section: &Section, path: &str, prefix: &str, out: &mut Vec<CmapEntry>) {
 
 fn value_of(path: &str, entry: &Entry) -> CmapValue {
     keys::find(path, &entry.key)
+        // Corosync does not know these keys, so `corosync-qdevice` asks for text, even for a port.
+        .filter(|_| !path.starts_with("quorum.device."))
         .and_then(|k| k.kind.read(&entry.value).ok())
         .unwrap_or_else(|| CmapValue::Text(entry.value.clone()))
 }

@@ -371,6 +371,15 @@ fn a_quorum_device_has_the_defaults_that_users_are_shown() {
 }
 
 #[test]
+fn keys_of_a_quorum_device_have_the_types_that_corosync_qdevice_asks_for() {
+    let c = good(&with_device(&DEVICE.replace("tls: off", "port: 5404")));
+    let shown: Vec<String> = c.cmap.iter().map(ToString::to_string).collect();
+    for key in ["timeout (u32) = 5000", "net.port (str) = 5404"] {
+        assert!(shown.contains(&format!("quorum.device.{key}")), "{key}: {shown:?}");
+    }
+}
+
+#[test]
 fn a_quorum_device_that_cannot_work_is_refused() {
     for (old, new, said) in [
         ("", "    two_node: 1\n", "quorum.two_node: cannot be combined with a quorum device"),
