@@ -61,6 +61,8 @@ struct Facts {
     others: Vec<String>,
     /// Whether Systole uses the Corosync that runs here.
     on_corosync: bool,
+    /// Whether the daemon leaves the witness to `corosync-qdevice`.
+    has_external_device: bool,
     /// Whether firewalld lets the other nodes in.
     let_in: Option<bool>,
     watchdog: Option<Watchdog>,
@@ -147,7 +149,10 @@ fn examine(facts: &Facts) -> Vec<Finding> {
         add(Severity::Error, what.to_owned(), remedy);
     }
     // The package systole-on-corosync needs Corosync.
-    let needed = |name: &str| facts.on_corosync && name.starts_with("corosync");
+    let needed = |name: &str| {
+        (facts.on_corosync && name.starts_with("corosync"))
+            || (facts.has_external_device && name == "corosync-qdevice")
+    };
     for program in facts.others.iter().filter(|name| !needed(name)) {
         add(
             Severity::Error,
@@ -327,6 +332,13 @@ mod tests {
         let watchdog = Some(watchdog);
         let facts = Facts { links, running, space, watchdog, let_in: Some(true), ..fine() };
         assert_eq!(examine(&facts), []);
+    }
+
+    #[test]
+    fn corosync_qdevice_may_run_only_if_the_witness_is_left_to_it() {
+        let running = || Facts { others: vec!["corosync-qdevice".to_owned()], ..fine() };
+        assert!(only(running()).1.contains("corosync-qdevice is running"));
+        assert_eq!(examine(&Facts { has_external_device: true, ..running() }), []);
     }
 
     #[test]

@@ -98,8 +98,8 @@ pub enum Request {
     TrackStop,
     /// To change the expected votes.
     ExpectVotes(u32),
-    /// To register a quorum device, with its name.
-    RegisterDevice(String),
+    /// Something for the quorum device with this name.
+    Device(String, DeviceCall),
     /// The keys that begin with this.
     Keys(String),
     /// To set a key.
@@ -123,6 +123,21 @@ pub enum Request {
     TrackShutdown(bool),
     /// Whether the daemon may end.
     AnswerShutdown(bool),
+}
+
+/// What a program asks for that is a quorum device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeviceCall {
+    /// To be the device of this node.
+    Register,
+    /// Not to be it any more.
+    Unregister,
+    /// To have this name.
+    Rename(String),
+    /// To give the node its votes in this ring, or not.
+    Vote(Ring, bool),
+    /// Whether these votes are to be enough for quorum.
+    MasterWins(bool),
 }
 
 /// The response to a request.

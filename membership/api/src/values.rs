@@ -112,6 +112,8 @@ pub enum CS {
     NotSupported = 19,
     /// It has failed.
     FailedOperation = 21,
+    /// It is about something else, such as an earlier ring.
+    MessageError = 22,
     /// It is too large.
     TooBig = 26,
     /// No further entries.

@@ -10,6 +10,7 @@ use std::sync::mpsc;
 use membership_base::{Delivered, NodeId};
 use membership_conf::Config;
 use membership_cpg::{ClientId, RingId};
+use membership_qdevice::wire;
 use membership_transport::Status;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
@@ -33,6 +34,10 @@ pub(crate) enum Incoming {
         members: Vec<NodeId>,
     },
     Configured(Box<Config>),
+    /// The same, but without waiting for the votes of the quorum device.
+    Device(Box<Config>),
+    /// What the members call the ring in these votes.
+    DeviceRing(wire::RingId),
     /// The ring's state, for a program's request or to find out what has changed.
     Status(Option<ClientId>, Box<Status>),
     /// The ring is too busy to report its state for this program.

@@ -65,6 +65,7 @@ impl Clients {
         let door = door::Door::open(&run_dir.join(membership_api::SOCKET), users, sender.clone())?;
         let mut server = Server::new(me, ring.clone(), door, (sender.clone(), inbox), orders)?;
         server.configured(config);
+        server.device_configured(config);
         thread::Builder::new().name("libraries".to_owned()).spawn(move || server.run())?;
         Ok(Clients { sender, ring })
     }
@@ -96,6 +97,8 @@ impl Clients {
                 self.sender.send(Incoming::Quorum { quorate, members });
             }
             Event::Configured(config) => self.sender.send(Incoming::Configured(config.clone())),
+            Event::Device(config) => self.sender.send(Incoming::Device(config.clone())),
+            Event::Ring { ring, .. } => self.sender.send(Incoming::DeviceRing(*ring)),
             _ => {}
         }
         match event {

@@ -1,6 +1,7 @@
 //! The thread's loop: waits for programs and for the ring, and passes on what each has for the other.
 
 mod answers;
+mod device;
 mod notices;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +15,7 @@ use membership_api::frame::{self, Batch, HEAD};
 use membership_api::{CS, Event, Hello, PROTOCOL, Response};
 use membership_base::NodeId;
 use membership_cpg::{ClientId, Effect, Groups, RingId};
+use membership_qdevice::external::External;
 use membership_transport::{Status, SubmitError, Transport};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tracing::{error, warn};
@@ -51,8 +53,6 @@ struct View {
     quorate: bool,
     /// The configured nodes.
     nodes: Vec<NodeId>,
-    /// Whether a quorum device is configured.
-    has_device: bool,
     expected_votes: Option<u32>,
 }
 
@@ -84,6 +84,7 @@ pub(crate) struct Server {
     /// The program that was last allowed to go on.
     turn: ClientId,
     view: View,
+    device: External,
     keys: Keys,
     /// When to look next for keys that have changed.
     look_at: Option<Instant>,
@@ -117,6 +118,7 @@ impl Server {
             last: 0,
             turn: ClientId(0),
             view: View::default(),
+            device: External::default(),
             keys: Keys::default(),
             look_at: None,
             question: None,
@@ -157,22 +159,24 @@ impl Server {
             while let Some(id) = self.woken.pop() {
                 self.process(id);
             }
+            self.pass_votes();
             self.flush();
         }
     }
 
-    /// The time for the machine of the groups.
+    /// The time for the machines.
     fn now(&self) -> membership_base::Instant {
         let nanos = self.began.elapsed().as_nanos();
         membership_base::Instant(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     fn timeout(&self) -> PollTimeout {
-        let groups = self.groups.poll_timeout().map(|at| at.since(self.now()));
+        let machines = [self.groups.poll_timeout(), self.device.poll_timeout()];
+        let machines = machines.into_iter().flatten().map(|at| at.since(self.now()));
         let until = |at: Instant| at.saturating_duration_since(Instant::now());
         let others = [self.look_at, self.question.as_ref().map(Question::until)];
         let greeting = self.strangers.first().map(|stranger| until(stranger.since + GREETING));
-        let all = others.into_iter().flatten().map(until).chain(groups).chain(greeting);
+        let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
         // Rounded up, so that it is time when this is over.
         all.min().map_or(PollTimeout::NONE, |left| {
             PollTimeout::try_from(left + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
@@ -286,6 +290,8 @@ impl Server {
             return;
         }
         self.groups.disconnected(self.now(), id);
+        self.device.disconnected(id.0);
+        self.pass_votes();
         if let Some(question) = &mut self.question {
             question.gone(id);
         }
@@ -379,6 +385,7 @@ impl Server {
                     self.recent = None;
                     self.groups.view(ring, &members, &together);
                     self.carry_out();
+                    self.device_ring(ring);
                     self.members_changed(ring, members, &together);
                 }
                 Incoming::Delivered(delivered) => {
@@ -406,6 +413,8 @@ impl Server {
                     self.recent = None;
                     self.configured(&config);
                 }
+                Incoming::Device(config) => self.device_configured(&config),
+                Incoming::DeviceRing(ring) => self.device.renewed(ring),
                 Incoming::Status(client, status) => {
                     let status = Arc::new(*status);
                     self.recent = Some((Instant::now(), Arc::clone(&status)));
@@ -429,6 +438,12 @@ impl Server {
             self.flush();
             self.groups.handle_timeout(now);
             self.carry_out();
+        }
+        if self.device.handle_timeout(now) {
+            warn!(
+                "the program that is the quorum device has been silent for too long, so this node does \
+                 not have its votes: check corosync-qdevice and its connection to the witness"
+            );
         }
         if self.look_at.is_some_and(|at| at <= Instant::now()) {
             self.look_at = None;

@@ -27,6 +27,8 @@ pub struct Device {
     pub timeout: Duration,
     /// `sync_timeout`: how long a change of the membership may wait for the witness.
     pub sync_timeout: Duration,
+    /// `external`: a program such as `corosync-qdevice` connects to the witness, instead of the daemon.
+    pub is_external: bool,
     /// `net.host`: an address or a name.
     pub host: String,
     /// `net.port`.
@@ -109,6 +111,7 @@ pub(crate) fn read(
         votes,
         timeout,
         sync_timeout,
+        is_external: v.switch("external").unwrap_or(false),
         host: net.text("host").unwrap_or_default(),
         port: u16::try_from(net.number("port").unwrap_or(PORT)).unwrap_or(u16::MAX),
         tls: match net.text("tls").as_deref() {

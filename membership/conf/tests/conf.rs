@@ -350,6 +350,8 @@ fn a_quorum_device() {
     let three = with_device(DEVICE).replacen("nodelist {\n", third, 1);
     let lms = good(&three.replace("ffsplit", "lms"));
     assert_eq!(lms.expected_votes(), 5);
+    let external = good(&with_device(&DEVICE.replace("timeout: 5000", "external: yes")));
+    assert!(!device.is_external && external.quorum.device.is_some_and(|d| d.is_external));
 }
 
 #[test]

@@ -369,7 +369,8 @@ impl World {
             3 => new.device = None,
             4 => {
                 let settings = 1 + self.rng.below(2);
-                new.device = Some(Device { votes: 1, timeout: Duration::ZERO, settings });
+                new.device =
+                    Some(Device { votes: 1, timeout: Duration::ZERO, settings, may_linger: false });
             }
             _ => _ = new.votes.entry(node).or_insert(1),
         }

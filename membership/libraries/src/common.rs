@@ -68,7 +68,7 @@ pub extern "C" fn qb_to_cs_error(result: c_int) -> u32 {
         libc::EINTR => return 16,
         libc::ENOENT | libc::ENODEV => CS::NotExist,
         libc::ENOSYS | libc::ENOTSUP => CS::NotSupported,
-        libc::EBADMSG => return 22,
+        libc::EBADMSG => CS::MessageError,
         libc::EMSGSIZE | libc::E2BIG => CS::TooBig,
         _ => CS::Library,
     };

@@ -24,6 +24,12 @@ impl From<Ring> for RingId {
     }
 }
 
+impl From<RingId> for Ring {
+    fn from(ring: RingId) -> Ring {
+        Ring { node: ring.node, seq: ring.seq }
+    }
+}
+
 type Notify = extern "C" fn(u64, u32, u64, u32, *mut u32);
 type NotifyQuorum = extern "C" fn(u64, u32, RingId, u32, *const u32);
 type NotifyNodes = extern "C" fn(u64, RingId, u32, *const u32, u32, *const u32, u32, *const u32);

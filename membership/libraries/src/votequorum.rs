@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_int, c_uint};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use membership_api::{CS, Event, Request, Response};
+use membership_api::{CS, DeviceCall, Event, Request, Response};
 
 use crate::calls::{Error, guard};
 use crate::channel::Channel;
@@ -18,7 +18,7 @@ const NAME: usize = 255;
 const STATES: (u32, u32) = (1, 2);
 /// `VOTEQUORUM_INFO_QDEVICE_CAST_VOTE`.
 const CAST_VOTE: u32 = 256;
-/// What the daemon's own quorum device is called, as in Corosync.
+/// What the quorum device is shown as: the name of `corosync-qdevice`.
 const DEVICE: &str = "Qdevice";
 
 /// `struct votequorum_info`.
@@ -224,46 +224,43 @@ fn device(name: &Text) -> Result<&str, Error> {
     if (1..NAME).contains(&name.len()) { Ok(name) } else { Err(CS::InvalidParam.into()) }
 }
 
-/// Fails, with `CS_ERR_EXIST` if a quorum device is configured: the daemon connects to the witness itself. Its
-/// log says so.
+fn call(handle: u64, name: &Text, what: DeviceCall) -> Result<(), Error> {
+    let request = Request::Device(device(name)?.to_owned(), what);
+    ALL.get(handle)?.channel.tell(&request)
+}
+
+/// See votequorum_qdevice_register(3). It fails unless `quorum.device` in `corosync.conf` has `external: yes`,
+/// and the daemon's log says so.
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_qdevice_register(handle: u64, name: Text) -> u32 {
-    guard(|| {
-        let request = Request::RegisterDevice(device(&name)?.to_owned());
-        ALL.get(handle)?.channel.tell(&request)
-    })
+    guard(|| call(handle, &name, DeviceCall::Register))
 }
 
-/// Fails, as no such device can be registered.
-fn unknown(handle: u64, name: &Text) -> u32 {
-    guard(|| device(name).and_then(|_| ALL.get(handle)).and(Err(CS::NotExist.into())))
-}
-
-/// See [`votequorum_qdevice_register`].
+/// See votequorum_qdevice_unregister(3).
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_qdevice_unregister(handle: u64, name: Text) -> u32 {
-    unknown(handle, &name)
+    guard(|| call(handle, &name, DeviceCall::Unregister))
 }
 
-/// See [`votequorum_qdevice_register`].
+/// See votequorum_qdevice_update(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn votequorum_qdevice_update(handle: u64, name: Text, _new: Text) -> u32 {
-    unknown(handle, &name)
+pub extern "C" fn votequorum_qdevice_update(handle: u64, name: Text, new: Text) -> u32 {
+    guard(|| call(handle, &name, DeviceCall::Rename(device(&new)?.to_owned())))
 }
 
-/// See [`votequorum_qdevice_register`].
+/// See votequorum_qdevice_poll(3).
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_qdevice_poll(
     handle: u64,
     name: Text,
-    _vote: c_uint,
-    _ring: RingId,
+    vote: c_uint,
+    ring: RingId,
 ) -> u32 {
-    unknown(handle, &name)
+    guard(|| call(handle, &name, DeviceCall::Vote(ring.into(), vote != 0)))
 }
 
-/// See [`votequorum_qdevice_register`].
+/// See votequorum_qdevice_master_wins(3). It can only be switched off, as in `corosync.conf`.
 #[unsafe(no_mangle)]
-pub extern "C" fn votequorum_qdevice_master_wins(handle: u64, name: Text, _allow: c_uint) -> u32 {
-    unknown(handle, &name)
+pub extern "C" fn votequorum_qdevice_master_wins(handle: u64, name: Text, allow: c_uint) -> u32 {
+    guard(|| call(handle, &name, DeviceCall::MasterWins(allow != 0)))
 }

@@ -6,6 +6,7 @@
 //!
 //! - [`wire`]: the messages.
 //! - [`client`]: a node's side.
+//! - [`external`]: what the daemon does instead if another program takes that side.
 //! - [`server`]: the witness's side; [`decision`] has its algorithms.
 //!
 //! Invariant of a node's side: while a node says that it has the witness's vote, the witness still
@@ -17,6 +18,7 @@
 
 pub mod client;
 pub mod decision;
+pub mod external;
 mod options;
 pub mod server;
 mod types;

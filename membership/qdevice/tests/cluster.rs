@@ -142,7 +142,12 @@ impl World {
             tie_breaker: None,
             last_man_standing: None,
             allow_downscale: false,
-            device: Some(Device { votes, timeout: Duration::from_secs(30), settings: 0 }),
+            device: Some(Device {
+                votes,
+                timeout: Duration::from_secs(30),
+                settings: 0,
+                may_linger: false,
+            }),
         }
     }
 
@@ -488,7 +493,12 @@ fn nodes_connect_again_with_other_settings() {
     for id in 1..=2 {
         let (now, settings) = (world.now, world.settings(id, 2));
         let rules = Rules {
-            device: Some(Device { votes: 1, timeout: Duration::from_secs(30), settings: 1 }),
+            device: Some(Device {
+                votes: 1,
+                timeout: Duration::from_secs(30),
+                settings: 1,
+                may_linger: false,
+            }),
             ..world.rules(id, 2)
         };
         let node = world.nodes.get_mut(&id).unwrap();

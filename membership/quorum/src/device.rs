@@ -19,6 +19,9 @@ pub struct Device {
     /// Stands for everything else that is configured for it. With other settings it counts as
     /// another device: what members have said about the former one is void.
     pub settings: u64,
+    /// Whether a node may still have the votes when the witness has given them to others. The daemon gives
+    /// them up before that, but `corosync-qdevice` notices only later that it has lost contact.
+    pub may_linger: bool,
 }
 
 /// What the members have said in one ring.

@@ -399,8 +399,8 @@ impl Votequorum {
     fn is_exclusive_by_device(&self) -> bool {
         let others = self.rules.votes.iter().filter(|(node, _)| !self.members.contains(node));
         let others: u64 = others.map(|(_, votes)| u64::from(*votes)).sum();
-        let has_device = self.rules.device.is_some() && self.said.is_yes(&self.members);
-        has_device && others < self.rules.least_quorum()
+        let is_reliable = self.rules.device.is_some_and(|device| !device.may_linger);
+        is_reliable && self.said.is_yes(&self.members) && others < self.rules.least_quorum()
     }
 
     /// A member's control message at its place in the order. Returns the verdict if it has changed.

@@ -25,7 +25,7 @@ fn rules(me: u32, nodes: u32, votes: u32) -> Rules {
         tie_breaker: None,
         last_man_standing: None,
         allow_downscale: false,
-        device: Some(Device { votes, timeout: TIMEOUT, settings: 1 }),
+        device: Some(Device { votes, timeout: TIMEOUT, settings: 1, may_linger: false }),
     }
 }
 
@@ -60,6 +60,20 @@ fn one_of_two_nodes_is_quorate_with_the_vote_only() {
     assert!(!counter.is_undecided());
     assert!(!counter.is_exclusive(&[NodeId(1)]), "the vote may go to the other node later");
     assert_eq!(hear(&mut counter, 1, false), Some(false));
+}
+
+#[test]
+fn votes_that_may_linger_give_quorum_but_do_not_prove_that_nobody_else_has_it() {
+    for may_linger in [false, true] {
+        let mut rules = rules(1, 2, 1);
+        rules.device = rules.device.map(|device| Device { may_linger, ..device });
+        let mut counter = Votequorum::new(rules);
+        assert!(see(&mut counter, 0, &[1, 2]));
+        counter.up_to_date();
+        assert!(!see(&mut counter, RING, &[1]));
+        assert_eq!(hear(&mut counter, 1, true), Some(true));
+        assert_eq!(counter.is_sole(&[NodeId(1)]), !may_linger);
+    }
 }
 
 #[test]
@@ -170,7 +184,7 @@ fn no_allowed_change_lets_two_partitions_act() {
 
 /// `rules`, with another witness.
 fn moved(me: u32, nodes: u32, votes: u32) -> Rules {
-    let device = Some(Device { votes, timeout: TIMEOUT, settings: 2 });
+    let device = Some(Device { votes, timeout: TIMEOUT, settings: 2, may_linger: false });
     Rules { device, ..rules(me, nodes, votes) }
 }
 

@@ -56,8 +56,8 @@ impl Device {
     /// The members have adopted this configuration. A device that is new in it is connected once the
     /// next ring is known.
     pub fn configure(&mut self, config: &Config) {
-        let device = config.quorum.device.clone().zip(config.device_identity());
-        let Some((device, identity)) = device else {
+        let device = config.quorum.device.clone().filter(|device| !device.is_external);
+        let Some((device, identity)) = device.zip(config.device_identity()) else {
             self.running = None;
             return;
         };

@@ -201,20 +201,3 @@ fn libsam_starts_a_program_again_that_hangs_dies_or_loses_quorum() {
     cluster.wait("there is quorum", || says("2 started"));
     assert!(!says("FAILED"));
 }
-
-#[test]
-fn a_second_quorum_device_is_refused_with_a_reason() {
-    if !asked_for() {
-        return;
-    }
-    let folder = tempfile::tempdir().unwrap();
-    client_libraries(folder.path()).unwrap();
-    let lab = Cluster::lab("qdevice", 2).witness("tls: off");
-    let cluster = Cluster::start_lab(lab.env("LD_LIBRARY_PATH", folder.path()).build().unwrap());
-    let files = "-S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock";
-    let start = format!("/usr/sbin/corosync-qdevice -f -d {files} >&2");
-    let refused = cluster.sh("node1", &start).unwrap_err().to_string();
-    assert!(refused.contains("CS_ERR_EXIST"), "{refused}");
-    let log = cluster.consoles();
-    assert!(log.contains("Stop and disable corosync-qdevice"), "{log}");
-}

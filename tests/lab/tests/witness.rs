@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tests_lab::{CLIENT, Certificates, Cluster, asked_for, commands};
+use tests_lab::{CLIENT, Certificates, Cluster, asked_for, client_libraries, commands};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -301,4 +301,49 @@ fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
         cluster.switched_off("node1", since).is_some()
     });
     assert!(cluster.switched_off("node2", since).is_none());
+}
+
+/// Debian's program, on our `libvotequorum` and `libcmap`.
+#[test]
+fn corosync_qdevice_gives_its_vote_once_the_daemon_leaves_the_witness_to_it() {
+    if !asked_for() {
+        return;
+    }
+    const START: &str = "exec /usr/sbin/corosync-qdevice -f -d \
+                         -S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock >&2";
+    let folder = tempfile::tempdir().unwrap();
+    client_libraries(folder.path()).unwrap();
+    let lab = Cluster::lab("qdevice", 2).witness("tls: off").env("LD_LIBRARY_PATH", folder.path());
+    let lab = lab.build().unwrap();
+    lab.spawn(CLIENT, &["systole", "witness", "--tls=off"]).unwrap();
+    let cluster = Cluster::start_lab(lab);
+    let says = |node: &str, tool: &str, part: &str| {
+        cluster.sh(node, tool).is_ok_and(|text| text.contains(part))
+    };
+    let all_have = |votes: u32| {
+        let line = format!("Total votes:      {votes}\n");
+        cluster.nodes().iter().all(|node| says(node, "/usr/sbin/corosync-quorumtool -s", &line))
+    };
+
+    let refused = cluster.sh("node1", START).unwrap_err().to_string();
+    assert!(refused.contains("CS_ERR_EXIST"), "{refused}");
+    cluster.wait("the log says why", || {
+        cluster.consoles().contains("Stop and disable corosync-qdevice")
+    });
+
+    cluster.must("node1", "quorum device update external=yes votes=1");
+    cluster.wait("the daemons have left the witness", || {
+        says(CLIENT, "corosync-qnetd-tool -s", "Connected clients:\t\t0") && all_have(2)
+    });
+    for node in cluster.nodes() {
+        let is_loaded = || says(node, "corosync-cmapctl quorum.device.", "external (str) = yes");
+        cluster.wait("the node has the new settings", is_loaded);
+        cluster.spawn(node, &["sh", "-c", START]).unwrap();
+    }
+    cluster.wait("both nodes have the vote", || all_have(3));
+
+    cluster.isolate("node2");
+    let node = survivor(&cluster);
+    cluster.signal(&node, "corosync-qdevice", nix::sys::signal::Signal::SIGKILL).unwrap();
+    cluster.wait("the vote has ended with the program", || !quorate(&cluster, &node));
 }

@@ -86,6 +86,7 @@ fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<Str
     if facts.watchdog.is_none() && !facts.on_corosync {
         facts.watchdog = config.watchdog.device.as_deref().and_then(look_at);
     }
+    facts.has_external_device = config.quorum.device.as_ref().is_some_and(|d| d.is_external);
     let is_free = !facts.has_daemon && facts.others.is_empty();
     match (probes.local)(config) {
         Ok(node) => {

@@ -39,7 +39,7 @@ fn is_restricted(request: &Request) -> bool {
     matches!(
         request,
         Request::ExpectVotes(_)
-            | Request::RegisterDevice(_)
+            | Request::Device(..)
             | Request::SetKey(..)
             | Request::DeleteKey(_)
             | Request::AdjustKey(..)
@@ -96,24 +96,7 @@ impl Server {
                 client.tracks_keys = false;
                 Response::Done
             }
-            Request::RegisterDevice(name) => {
-                // This is what Corosync says of a second device.
-                let (why, error) = match self.view.has_device {
-                    true => {
-                        ("this daemon connects to the witness in corosync.conf itself", CS::Exist)
-                    }
-                    false => (
-                        "this daemon has only the witness that quorum.device in corosync.conf names, and \
-                         connects to it itself",
-                        CS::NotSupported,
-                    ),
-                };
-                warn!(
-                    "the quorum device '{name}' cannot be registered: {why}. Stop and disable \
-                     corosync-qdevice, or the program that has tried it"
-                );
-                response(Err(error))
-            }
+            Request::Device(name, call) => response(self.call_device(id, &name, call)),
             Request::Kill(node, reason) => {
                 let is_member = self.view.members.contains(&NodeId(node));
                 if is_member {

@@ -56,7 +56,6 @@ impl Server {
     pub(crate) fn configured(&mut self, config: &Config) {
         self.door.configured(config);
         self.view.nodes = config.nodes.iter().map(|node| node.id).collect();
-        self.view.has_device = config.quorum.device.is_some();
         self.look_soon();
     }
 

@@ -244,6 +244,8 @@ pub const KEYS: &[Key] = &[
         .about("How long a change of the membership may wait for the witness"),
     key("quorum.device", "master_wins", Kind::Flag, "0")
         .about("Refused if it is on: members of one partition could disagree on its quorum"),
+    key("quorum.device", "external", Kind::Switch, "no")
+        .about("Whether corosync-qdevice connects to the witness, instead of the daemon"),
     key("quorum.device.net", "host", Kind::Text, "").about("The witness: a name or an address"),
     key("quorum.device.net", "port", Kind::Number(1, 65_535), "5403")
         .about("The port of the witness"),

@@ -93,6 +93,7 @@ pub fn rules(config: &Config, me: NodeId) -> Rules {
             votes: device.votes,
             timeout: device.sync_timeout,
             settings: config.device_identity().unwrap_or_default(),
+            may_linger: device.is_external,
         }),
     }
 }

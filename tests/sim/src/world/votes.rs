@@ -23,7 +23,7 @@ pub(super) fn with_device(rules: Rules) -> Rules {
         wait_for_all: false,
         tie_breaker: None,
         last_man_standing: None,
-        device: Some(Device { votes: 1, timeout: ms(10_000), settings: 0 }),
+        device: Some(Device { votes: 1, timeout: ms(10_000), settings: 0, may_linger: false }),
         ..rules
     }
 }
