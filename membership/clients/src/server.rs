@@ -446,8 +446,7 @@ impl Server {
             );
         }
         if self.look_at.is_some_and(|at| at <= Instant::now()) {
-            self.look_at = None;
-            self.ask(None);
+            self.look_now();
         }
         self.conclude();
     }

@@ -86,6 +86,7 @@ impl Server {
                 if current {
                     self.tell_all(id);
                 }
+                self.look_soon();
                 response(if is_second { Err(CS::Exist) } else { Ok(()) })
             }
             Request::TrackStop => {

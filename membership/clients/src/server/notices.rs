@@ -11,7 +11,7 @@ use membership_transport::{Membership, Status};
 use super::Server;
 use crate::inbox::Incoming;
 
-/// How often keys are compared while somebody wants to be told of changes.
+/// How often keys and expected votes are compared while somebody wants to be told of changes.
 const LOOK: Duration = Duration::from_secs(1);
 
 pub(super) fn ring(ring: RingId) -> Ring {
@@ -99,11 +99,7 @@ impl Server {
             return;
         }
         let event = self.quorum_event();
-        let trackers = self.those(|client| client.tracks);
-        self.tell(&trackers, &event);
-        if !trackers.is_empty() {
-            self.ask(None);
-        }
+        self.tell(&self.those(|client| client.tracks), &event);
         self.look_soon();
     }
 
@@ -114,11 +110,20 @@ impl Server {
         }
     }
 
-    /// Keys may have changed.
+    /// Keys or the expected votes may have changed.
     pub(super) fn look_soon(&mut self) {
-        if self.clients.values().any(|client| client.tracks_keys) {
-            self.look_at = Some(Instant::now());
-        }
+        self.look_after(Duration::ZERO);
+    }
+
+    /// Finds out what has changed, and does so again later: the ring reports only some changes.
+    pub(super) fn look_now(&mut self) {
+        self.ask(None);
+        self.look_after(LOOK);
+    }
+
+    fn look_after(&mut self, pause: Duration) {
+        let is_wanted = self.clients.values().any(|client| client.tracks || client.tracks_keys);
+        self.look_at = is_wanted.then(|| Instant::now() + pause);
     }
 
     /// Asks the ring for its state, for a program or to find out what has changed.
@@ -148,6 +153,5 @@ impl Server {
         if !changes.is_empty() {
             self.tell(&trackers, &Event::Keys(changes));
         }
-        self.look_at.get_or_insert(Instant::now() + LOOK);
     }
 }
