@@ -34,14 +34,29 @@ pub enum Hello {
     Events {
         /// The versions that it can use.
         versions: Versions,
-        /// Whether it wants to be in a process group.
-        groups: bool,
+        /// The library that it uses.
+        library: Library,
     },
     /// On the connection for requests.
     Requests {
         /// The number that the other one has got.
         connection: u64,
     },
+}
+
+/// One of the libraries, with the number of its service in Corosync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Library {
+    /// `libcmap`.
+    Cmap = 0,
+    /// `libcfg`.
+    Cfg = 1,
+    /// `libcpg`.
+    Cpg = 2,
+    /// `libquorum`.
+    Quorum = 3,
+    /// `libvotequorum`.
+    Votequorum = 5,
 }
 
 /// A process on a node, and its part in a change of its group.

@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use membership_api::{Request, Response, frame};
+use membership_api::{Library, Request, Response, frame};
 use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::inbox::Peer;
@@ -19,8 +19,11 @@ pub(crate) const WAITING_MAX: usize = 128 << 20;
 /// A program.
 pub(crate) struct Client {
     pub(crate) peer: Peer,
-    /// It may be in a process group.
-    pub(crate) has_groups: bool,
+    pub(crate) library: Library,
+    /// The name of the process; empty if that cannot be found out.
+    pub(crate) name: String,
+    /// How many requests it has made. Messages for a group are none.
+    pub(crate) asked: u64,
     pub(crate) events: UnixStream,
     /// Once it has made its second connection.
     pub(crate) requests: Option<UnixStream>,
@@ -41,14 +44,17 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(events: UnixStream, peer: Peer, has_groups: bool) -> Client {
+    pub(crate) fn new(events: UnixStream, peer: Peer, library: Library) -> Client {
         // Without the permission for it, more of what waits is in this process.
         if setsockopt(&events, sockopt::SndBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&events, sockopt::SndBuf, &BUFFER);
         }
+        let name = std::fs::read_to_string(format!("/proc/{}/comm", peer.pid)).unwrap_or_default();
         Client {
             peer,
-            has_groups,
+            library,
+            name: name.trim_end().to_owned(),
+            asked: 0,
             events,
             requests: None,
             input: Input::default(),

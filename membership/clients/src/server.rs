@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use membership_api::frame::{self, Batch, HEAD};
-use membership_api::{CS, Event, Hello, PROTOCOL, Response};
+use membership_api::{CS, Event, Hello, Library, PROTOCOL, Response};
 use membership_base::NodeId;
 use membership_cpg::{ClientId, Effect, Groups, RingId};
 use membership_qdevice::external::External;
@@ -247,8 +247,8 @@ impl Server {
         };
         let Stranger { stream, peer, .. } = self.strangers.remove(at);
         match hello {
-            Some(Hello::Events { versions, groups }) if PROTOCOL.common(versions).is_some() => {
-                self.connect(stream, peer, groups);
+            Some(Hello::Events { versions, library }) if PROTOCOL.common(versions).is_some() => {
+                self.connect(stream, peer, library);
             }
             Some(Hello::Requests { connection }) => {
                 let client = self.clients.get_mut(&ClientId(connection));
@@ -267,7 +267,7 @@ impl Server {
         }
     }
 
-    fn connect(&mut self, stream: UnixStream, peer: Peer, groups: bool) {
+    fn connect(&mut self, stream: UnixStream, peer: Peer, library: Library) {
         let others = self.clients.values().filter(|client| client.peer.uid != 0).count();
         let is_full = peer.uid != 0 && others >= CLIENTS_MAX.1;
         if is_full || self.clients.len() >= CLIENTS_MAX.0 {
@@ -275,13 +275,14 @@ impl Server {
         }
         self.last += 1;
         let id = ClientId(self.last);
-        let mut client = Client::new(stream, peer, groups);
+        let mut client = Client::new(stream, peer, library);
         let response = Response::Connected { connection: id.0, node: self.me.0 };
         client.pass(Arc::new(frame::words(&response)), 0);
         self.clients.insert(id, client);
-        if groups {
+        if library == Library::Cpg {
             self.groups.connected(id);
         }
+        self.look_soon();
     }
 
     /// A program is gone, or is given up.
@@ -295,6 +296,7 @@ impl Server {
         if let Some(question) = &mut self.question {
             question.gone(id);
         }
+        self.look_soon();
         self.carry_out();
     }
 
@@ -529,7 +531,8 @@ impl Server {
                 closed.push(*id);
             }
             let changed = client.pace_changed();
-            if client.backlog() > WAITING_MAX || client.is_behind && !client.has_groups {
+            if client.backlog() > WAITING_MAX || client.is_behind && client.library != Library::Cpg
+            {
                 full.push(*id);
             } else if changed || client.is_behind && reads {
                 self.groups.behind(now, *id, client.is_behind);

@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_int, c_uint};
 use std::net::IpAddr;
 
-use membership_api::{CS, Event, Request, Response, State};
+use membership_api::{CS, Event, Library, Request, Response, State};
 
 use crate::calls::{Error, OK, guard};
 use crate::channel::Channel;
@@ -103,7 +103,7 @@ pub extern "C" fn corosync_cfg_initialize(handle: Out<u64>, callbacks: In<Callba
             return Err(CS::InvalidParam.into());
         }
         let callbacks = callbacks.get().unwrap_or(Callbacks { shutdown: None });
-        let channel = Channel::open(false, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Cfg, Kept(std::ptr::null_mut()))?;
         handle.put(ALL.add(Control { channel, callbacks }))
     })
 }

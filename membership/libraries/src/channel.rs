@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
 use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
-use membership_api::{CS, Hello, MESSAGE_MAX, PROTOCOL, Request, Response, SOCKET};
+use membership_api::{CS, Hello, Library, MESSAGE_MAX, PROTOCOL, Request, Response, SOCKET};
 use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, getsockopt, send, setsockopt, sockopt};
 use nix::unistd::{getegid, geteuid, getgid, getuid};
@@ -49,7 +49,7 @@ pub(crate) struct Channel {
 
 impl Channel {
     /// Connects to the daemon.
-    pub(crate) fn open(groups: bool, context: Kept) -> Result<Channel, Error> {
+    pub(crate) fn open(library: Library, context: Kept) -> Result<Channel, Error> {
         let path = folder().join(SOCKET);
         let connect = || {
             UnixStream::connect(&path).map_err(|error| match error.kind() {
@@ -59,7 +59,7 @@ impl Channel {
             })
         };
         let events = connect()?;
-        let hello = Hello::Events { versions: PROTOCOL, groups };
+        let hello = Hello::Events { versions: PROTOCOL, library };
         let Response::Connected { connection, node } = ask(&events, &frame::words(&hello))? else {
             return Err(CS::Library.into());
         };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use membership_api::{CS, Event, Request, Response, Value};
+use membership_api::{CS, Event, Library, Request, Response, Value};
 
 use crate::calls::{Error, guard};
 use crate::channel::Channel;
@@ -101,7 +101,8 @@ impl Map {
             let value = |kind, bytes: &Vec<u8>| NotifyValue {
                 kind,
                 length: bytes.len(),
-                data: bytes.as_ptr().cast(),
+                // `corosync-notifyd` prints the new value even of a key that is gone.
+                data: if bytes.is_empty() { c"".as_ptr().cast() } else { bytes.as_ptr().cast() },
             };
             let name = [key.as_bytes(), &[0]].concat();
             // The program may end a track while it is told of something.
@@ -149,7 +150,7 @@ pub extern "C" fn cmap_initialize_map(handle: Out<u64>, map: u32) -> u32 {
         if handle.is_null() || map > 1 {
             return Err(CS::InvalidParam.into());
         }
-        let channel = Channel::open(false, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Cmap, Kept(std::ptr::null_mut()))?;
         handle.put(MAPS.add(Map { channel, is_stats: map == 1, tracks: Mutex::default() }))
     })
 }

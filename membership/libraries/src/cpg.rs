@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use membership_api::{Address, CS, Event, Request, Response};
+use membership_api::{Address, CS, Event, Library, Request, Response};
 
 use crate::calls::{Error, guard};
 use crate::channel::Channel;
@@ -107,7 +107,7 @@ fn open(handle: &Out<u64>, model: Model, context: Kept) -> Result<(), Error> {
     if handle.is_null() || model.flags & !WANTS_RING != 0 {
         return Err(CS::InvalidParam.into());
     }
-    let channel = Channel::open(true, context)?;
+    let channel = Channel::open(Library::Cpg, context)?;
     handle.put(GROUPS.add(Group { channel, model }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::ffi::{c_int, c_uint};
 
-use membership_api::{CS, Event, Request, Response, Ring};
+use membership_api::{CS, Event, Library, Request, Response, Ring};
 
 use crate::calls::{Error, guard};
 use crate::channel::Channel;
@@ -77,7 +77,7 @@ fn open(handle: &Out<u64>, model: Model, kind: &Out<u32>, context: Kept) -> Resu
     if handle.is_null() {
         return Err(CS::InvalidParam.into());
     }
-    let channel = Channel::open(false, context)?;
+    let channel = Channel::open(Library::Quorum, context)?;
     kind.put_if_wanted(SET);
     handle.put(ALL.add(Quorum { channel, model }))
 }

@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_int, c_uint};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use membership_api::{CS, DeviceCall, Event, Request, Response};
+use membership_api::{CS, DeviceCall, Event, Library, Request, Response};
 
 use crate::calls::{Error, guard};
 use crate::channel::Channel;
@@ -76,7 +76,7 @@ pub extern "C" fn votequorum_initialize(handle: Out<u64>, callbacks: In<Callback
         }
         let none = Callbacks { quorum: None, expected: None, nodes: None };
         let callbacks = callbacks.get().unwrap_or(none);
-        let channel = Channel::open(false, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Votequorum, Kept(std::ptr::null_mut()))?;
         handle.put(ALL.add(Votes { channel, callbacks, context: AtomicU64::new(0) }))
     })
 }

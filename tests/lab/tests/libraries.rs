@@ -136,6 +136,11 @@ fn tools_of_debian_work_as_they_are() {
     has(&run("cmapctl runtime.members."), &["runtime.members.3.status (str) = joined"]);
     has(&run("cmapctl -g totem.cluster_name"), &["totem.cluster_name (str) = lab"]);
     has(&run("cmapctl -m stats stats.knet."), &["stats.knet.node2.link0.connected (u8) = 1"]);
+    has(&run("cmapctl -g runtime.config.totem.token"), &["runtime.config.totem.token (u32) = "]);
+    has(
+        &run("cmapctl -m stats stats.ipcs."),
+        &["global.active (u64) = ", "stats.ipcs.service0.", ".procname (str) = corosync-cmapct"],
+    );
     run("cmapctl -s my.number u32 7");
     has(&run("cmapctl -g my.number"), &["my.number (u32) = 7"]);
     run("cmapctl -d my.number");
@@ -150,15 +155,21 @@ fn tools_of_debian_work_as_they_are() {
 
     let watch = "exec /usr/sbin/corosync-notifyd -f -o >/run/notices 2>&1";
     cluster.spawn("node1", &["sh", "-c", watch]).unwrap();
-    cluster.wait("it runs", || {
-        cluster
-            .processes("node1")
-            .unwrap()
-            .iter()
-            .any(|(_, line)| line.contains("corosync-notifyd"))
-    });
+    let notices = |what: &str| {
+        let told = || log(&cluster, "node1", "notices").contains(what);
+        cluster.wait(&format!("notifyd says '{what}'"), told);
+    };
+    notices("is now quorate");
+    follow(&cluster, &folder, "node1", "one", 10);
+    notices(".group is now connected");
+    // The process has no name any more when it is gone.
+    let said = log(&cluster, "node1", "notices");
+    let connection = said.split(' ').find_map(|word| word.strip_suffix(".group")).unwrap();
+    cluster.signal("node1", "group follow", Signal::SIGKILL).unwrap();
+    notices(&format!("{connection}. is now disconnected"));
     cluster.isolate("node3");
-    cluster.wait("notifyd knows", || log(&cluster, "node1", "notices").contains("left"));
+    notices("left");
+    notices("link 0 to node 3 is now disconnected");
     cluster.lose_nothing("node3").unwrap();
     cluster.wait("notifyd knows that it is back", || {
         let notices = log(&cluster, "node1", "notices");

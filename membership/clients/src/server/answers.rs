@@ -53,6 +53,7 @@ impl Server {
     /// Answers a request, now or once the answer is known.
     pub(super) fn request(&mut self, id: ClientId, request: Request) {
         let Some(client) = self.clients.get_mut(&id) else { return };
+        client.asked += 1;
         if client.peer.uid != 0 && is_restricted(&request) {
             return client.answer(&response(Err(CS::Access)));
         }
@@ -161,7 +162,7 @@ impl Server {
     pub(super) fn inform(&mut self, id: ClientId, status: &Status) {
         let waits = self.clients.get_mut(&id).and_then(|client| client.waits.take());
         let Some(request) = waits else { return };
-        let before = self.keys.all(status);
+        let before = self.all_keys(status);
         let answer = match request {
             Request::Keys(prefix) => {
                 let all = before.range(prefix.clone()..);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use membership_api::{Address, Event, Ring};
+use membership_api::{Address, Event, Ring, Value};
 use membership_base::NodeId;
 use membership_conf::Config;
 use membership_cpg::{ClientId, Name, Process, Reason, RingId};
@@ -10,6 +10,7 @@ use membership_transport::{Membership, Status};
 
 use super::Server;
 use crate::inbox::Incoming;
+use crate::keys::Map;
 
 /// How often keys and expected votes are compared while somebody wants to be told of changes.
 const LOOK: Duration = Duration::from_secs(1);
@@ -138,6 +139,21 @@ impl Server {
         }
     }
 
+    /// All keys, with those about the programs that are connected.
+    pub(super) fn all_keys(&self, status: &Status) -> Map {
+        let mut all = self.keys.all(status);
+        let mut add = |name: &str, value| all.insert(format!("stats.ipcs.{name}"), value);
+        let active = self.clients.len() as u64;
+        add("global.active", Value::unsigned(8, active));
+        add("global.closed", Value::unsigned(8, self.last - active));
+        for (id, client) in &self.clients {
+            let own = format!("service{}.{}.{:#x}", client.library as u8, client.peer.pid, id.0);
+            add(&format!("{own}.procname"), Value::text(&client.name));
+            add(&format!("{own}.requests"), Value::unsigned(8, client.asked));
+        }
+        all
+    }
+
     /// Tells programs what has changed in the ring's state.
     pub(super) fn look(&mut self, status: &Status) {
         let expected = status.quorum.expected_votes;
@@ -149,7 +165,8 @@ impl Server {
         if trackers.is_empty() {
             return;
         }
-        let changes = self.keys.changes(self.keys.all(status));
+        let now = self.all_keys(status);
+        let changes = self.keys.changes(now);
         if !changes.is_empty() {
             self.tell(&trackers, &Event::Keys(changes));
         }
