@@ -22,6 +22,7 @@ pub mod client;
 mod cmapctl;
 mod connect;
 mod corosync;
+mod cpgtool;
 mod crm_attribute;
 mod crm_diff;
 mod crm_error;
@@ -46,6 +47,7 @@ mod html;
 pub mod input;
 mod iso8601;
 mod keygen;
+mod libraries;
 mod live;
 pub mod log;
 pub mod nvattrs;
@@ -131,6 +133,12 @@ pub const TABLE: &[Tool] = &[
         "Shows the settings of the membership layer",
     )
     .with_words(),
+    tool(
+        "corosync-cpgtool",
+        cpgtool::OPTIONS,
+        cpgtool::run,
+        "Shows the process groups of programs",
+    ),
     tool("corosync-keygen", keygen::OPTIONS, keygen::run, "Creates the key of a cluster"),
     tool(
         "corosync-qdevice-tool",

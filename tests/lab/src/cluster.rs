@@ -113,6 +113,7 @@ const TOOLS: &[&str] = &[
     "cibsecret",
     "corosync-cfgtool",
     "corosync-cmapctl",
+    "corosync-cpgtool",
     "corosync-keygen",
     "corosync-qdevice-tool",
     "corosync-quorumtool",

@@ -127,7 +127,12 @@ fn tools_of_debian_work_as_they_are() {
 
     follow(&cluster, &folder, "node2", "one", 10);
     cluster.wait("a group is listed", || run("cpgtool").contains("orders"));
-    has(&run("cpgtool -n"), &["orders"]);
+    has(&run("cpgtool"), &["2 (10.77.0.2)"]);
+    // The package has a tool of its own in place of that one.
+    let ours = |line: &str| cluster.sh("node1", &format!("corosync-{line}")).unwrap();
+    for line in ["cpgtool", "cpgtool -n", "cpgtool -d ,", "cpgtool -e -n -d ,"] {
+        assert_eq!(ours(line), run(line), "{line}");
+    }
 
     let quorum = run("quorumtool -s");
     has(&quorum, &["Nodes:            3", "Quorate:          Yes", "Expected votes:   3", "node3"]);

@@ -1,0 +1,80 @@
+//! Asks the daemon as Corosync's libraries do, for what only the thread that serves them knows.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
+use membership_api::{CS, Hello, Library, PROTOCOL, Request, Response, SOCKET};
+
+use crate::error::ToolError;
+use crate::exit;
+
+/// Time for an answer.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// The connections of a program.
+pub(crate) struct Connection {
+    /// The daemon serves the other one only as long as this one is open.
+    _events: UnixStream,
+    requests: UnixStream,
+}
+
+impl Connection {
+    /// Connects to the daemon of this node.
+    pub(crate) fn open(library: Library) -> Result<Connection, ToolError> {
+        let path = crm_ipc::run_dir().join(SOCKET);
+        let connect = || {
+            UnixStream::connect(&path).map_err(|error| {
+                let path = path.display();
+                failure(format!("cannot connect to {path}: {error}; is the daemon running?"))
+            })
+        };
+        let events = connect()?;
+        let hello = frame::words(&Hello::Events { versions: PROTOCOL, library });
+        let Response::Connected { connection, .. } = ask(&events, &hello)? else {
+            return Err(ToolError::unexpected_response());
+        };
+        let requests = connect()?;
+        ask(&requests, &frame::words(&Hello::Requests { connection }))?;
+        Ok(Connection { _events: events, requests })
+    }
+
+    pub(crate) fn ask(&self, request: &Request) -> Result<Response, ToolError> {
+        ask(&self.requests, &frame::words(request))
+    }
+}
+
+fn failure(text: String) -> ToolError {
+    ToolError::new(exit::ERROR, text)
+}
+
+fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, ToolError> {
+    match exchange(stream, words) {
+        Ok(Some(Response::Failed(error))) if error == u32::from(CS::Access) => Err(failure(
+            "this user may not ask: only root, members of the group haclient and those in the section \
+             uidgid of corosync.conf may"
+                .to_owned(),
+        )),
+        Ok(Some(Response::Failed(error))) => {
+            Err(failure(format!("the daemon refuses with Corosync's error {error}; try again")))
+        }
+        Ok(response) => response.ok_or_else(ToolError::unexpected_response),
+        Err(error) => Err(failure(format!("the daemon does not answer: {error}"))),
+    }
+}
+
+/// `None` if what comes back is no response.
+fn exchange(mut stream: &UnixStream, words: &[u8]) -> io::Result<Option<Response>> {
+    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    // A refusal is there to be read even if the daemon has hung up already.
+    let written = stream.write_all(words);
+    let mut head = [0; HEAD];
+    stream.read_exact(&mut head).map_err(|error| written.err().unwrap_or(error))?;
+    let Some((Kind::Words, length @ ..=OTHERS_MAX)) = frame::read_head(head) else {
+        return Ok(None);
+    };
+    let mut bytes = vec![0; padded(length)];
+    stream.read_exact(&mut bytes)?;
+    Ok(frame::read(&bytes[..length]))
+}
