@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 
 use crm_api::{Request, Response};
+use membership_api::{self as api, Library};
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
 use crate::corosync::finish;
 use crate::error::ToolError;
 use crate::exit;
+use crate::libraries::Connection;
 use crate::live::ask_for_oneself as ask;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("get", 'g', "Show only the named keys instead of all with a prefix"),
-    value("map", 'm', "Which map: icmap (settings, the default) or stats (links)"),
+    value("map", 'm', "Which map: icmap (settings, the default) or stats (links, programs)"),
     flag("track", 't', "Show every change of the keys that are named"),
     flag("track-prefix", 'T', "Show every change of keys with the prefix"),
     flag("set", 's', "KEY TYPE VALUE; only quorum.cancel_wait_for_all can be set"),
-    flag("binary", 'b', "").implied("no value is binary"),
+    flag("binary", 'b', "").implied("binary values are shown in hexadecimal"),
     flag("delete", 'd', ""),
     flag("delete-prefix", 'D', ""),
     value("load", 'p', ""),
@@ -50,10 +52,13 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
             "link state is not a counter and cannot be cleared",
         ));
     }
+    // Not everybody may use the libraries, and a daemon that runs on Corosync does not serve them.
+    let programs = Connection::open(Library::Cmap).ok();
+    let look = || read(given, programs.as_ref());
     if given.has("track") || given.has("track-prefix") {
-        return track(given, out);
+        return track(given, out, look);
     }
-    let keys = read(given)?;
+    let keys = look()?;
     if !given.has("get") {
         let wanted = |key: &str| {
             given.rest.is_empty() || given.rest.iter().any(|prefix| key.starts_with(prefix))
@@ -102,7 +107,7 @@ fn set(given: &Given) -> Result<i32, ToolError> {
     }
 }
 
-fn read(given: &Given) -> Result<Keys, ToolError> {
+fn read(given: &Given, programs: Option<&Connection>) -> Result<Keys, ToolError> {
     let of_stats = match given.get("map") {
         None | Some("icmap") => false,
         Some("stats") => true,
@@ -114,20 +119,55 @@ fn read(given: &Given) -> Result<Keys, ToolError> {
     let Response::Cmap(keys) = ask(&Request::Cmap { prefix: String::new() })? else {
         return Err(ToolError::unexpected_response());
     };
-    let keys = keys.into_iter().filter(|(key, ..)| key.starts_with("stats.") == of_stats);
-    Ok(keys.map(|(key, kind, value)| (key, (kind, value))).collect())
+    let keys = keys.into_iter().map(|(key, kind, value)| (key, (kind, value)));
+    let all = of_programs(programs).into_iter().chain(keys);
+    Ok(all.filter(|(key, _)| key.starts_with("stats.") == of_stats).collect())
+}
+
+/// The keys as programs see them: with those that they have set, and those about their connections.
+fn of_programs(programs: Option<&Connection>) -> Keys {
+    let asked = programs.map(|daemon| daemon.ask(&api::Request::Keys(String::new())));
+    // The daemon's own keys, on which agents rely, are shown all the same.
+    let Some(Ok(api::Response::Keys(keys))) = asked else { return Keys::new() };
+    keys.into_iter().filter_map(|(key, value)| Some((key, shown(&value)?))).collect()
+}
+
+/// The name of a value's type, and the value as text.
+fn shown(value: &api::Value) -> Option<(String, String)> {
+    let bytes = &value.bytes[..];
+    let (kind, text) = match value.kind {
+        1 => ("i8", i8::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        2 => ("u8", u8::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        3 => ("i16", i16::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        4 => ("u16", u16::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        5 => ("i32", i32::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        6 => ("u32", u32::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        7 => ("i64", i64::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        8 => ("u64", u64::from_ne_bytes(bytes.try_into().ok()?).to_string()),
+        9 => ("flt", format!("{:.6}", f32::from_ne_bytes(bytes.try_into().ok()?))),
+        10 => ("dbl", format!("{:.6}", f64::from_ne_bytes(bytes.try_into().ok()?))),
+        api::Value::TEXT => ("str", String::from_utf8_lossy(bytes).into_owned()),
+        _ => {
+            ("bin", bytes.iter().map(|byte| format!("\\x{byte:02X}")).collect::<Vec<_>>().concat())
+        }
+    };
+    Some((kind.to_owned(), text))
 }
 
 /// Prints changes until the daemon exits.
-fn track(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn track(
+    given: &Given,
+    out: &mut Out,
+    look: impl Fn() -> Result<Keys, ToolError>,
+) -> Result<i32, ToolError> {
     let wanted = |key: &String| match given.has("track") {
         true => given.rest.contains(key),
         false => given.rest.iter().any(|prefix| key.starts_with(prefix)),
     };
-    let mut last = read(given)?;
+    let mut last = look()?;
     loop {
         std::thread::sleep(std::time::Duration::from_millis(500));
-        let now = read(given)?;
+        let now = look()?;
         for (key, (kind, value)) in now.iter().filter(|(key, _)| wanted(key)) {
             if last.get(key).is_none_or(|(_, old)| old != value) {
                 out.line(&format!("{key} ({kind}) = {value}"));

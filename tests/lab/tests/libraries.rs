@@ -148,6 +148,8 @@ fn tools_of_debian_work_as_they_are() {
     );
     run("cmapctl -s my.number u32 7");
     has(&run("cmapctl -g my.number"), &["my.number (u32) = 7"]);
+    has(&ours("cmapctl -g my.number"), &["my.number (u32) = 7"]);
+    has(&ours("cmapctl -m stats"), &["stats.ipcs.global.closed (u64) = ", "stats.knet.node2."]);
     run("cmapctl -d my.number");
     let refused =
         cluster.sh("node1", "/usr/sbin/corosync-cmapctl -s totem.token u32 7").unwrap_err();
