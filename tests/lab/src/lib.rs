@@ -35,7 +35,7 @@ pub use certificates::Certificates;
 pub use cluster::systole;
 pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;
-pub use libraries::{client_libraries, group_program, guarded_program};
+pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
 pub use manual::commands;
 pub use operate::{Answers, Cluster, Fencing, HttpWatch, PATIENCE, asked_for};
 pub use peers::{UNPACKED, libraries};

@@ -13,6 +13,8 @@ use crate::cluster::systole;
 const GROUP: &str = include_str!("../programs/group.c");
 /// A program that `libsam` starts again.
 const GUARDED: &str = include_str!("../programs/guarded.c");
+/// A program that calls the functions of all libraries.
+const CALLS: &str = include_str!("../programs/calls.c");
 const LIBSAM: &str = "libsam.so.4";
 
 /// Links the libraries of the build under test into a folder, for `LD_LIBRARY_PATH`.
@@ -33,7 +35,20 @@ pub fn client_libraries(to: &Path) -> anyhow::Result<()> {
 /// Builds `group`, a program that uses `libcpg`; see the head of its source. It is linked with the libraries in
 /// the folder `to`, where it is put.
 pub fn group_program(to: &Path) -> anyhow::Result<PathBuf> {
-    build("group", GROUP, "libcpg-dev", "cpg", to)
+    build("group", GROUP, &["libcpg-dev"], &["cpg"], to)
+}
+
+/// Builds `calls`, a program that uses all five libraries, in the same way.
+pub fn calls_program(to: &Path) -> anyhow::Result<PathBuf> {
+    let headers = [
+        "libcfg-dev",
+        "libcmap-dev",
+        "libcpg-dev",
+        "libqb-dev",
+        "libquorum-dev",
+        "libvotequorum-dev",
+    ];
+    build("calls", CALLS, &headers, &["cfg", "cmap", "cpg", "quorum", "votequorum"], to)
 }
 
 /// Builds `guarded`, a program that uses `libsam`, in the same way. `libsam` itself is Debian's, which uses the
@@ -41,7 +56,7 @@ pub fn group_program(to: &Path) -> anyhow::Result<PathBuf> {
 pub fn guarded_program(to: &Path) -> anyhow::Result<PathBuf> {
     let library = unpacked("libsam4", "usr/lib/x86_64-linux-gnu")?.join(LIBSAM);
     symlink(library, to.join(LIBSAM))?;
-    build("guarded", GUARDED, "libsam-dev", &format!(":{LIBSAM}"), to)
+    build("guarded", GUARDED, &["libsam-dev"], &[&format!(":{LIBSAM}")], to)
 }
 
 /// A folder of a package that is unpacked for the tests.
@@ -55,23 +70,23 @@ fn unpacked(package: &str, folder: &str) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Compiles a program with the headers in this Debian package, and links it with a library in the folder `to`.
+/// Compiles a program with the headers in these Debian packages, and links it with libraries in the folder `to`.
 fn build(
     name: &str,
     source: &str,
-    headers: &str,
-    library: &str,
+    headers: &[&str],
+    libraries: &[&str],
     to: &Path,
 ) -> anyhow::Result<PathBuf> {
     let (file, program) = (to.join(format!("{name}.c")), to.join(name));
     std::fs::write(&file, source)?;
     let mut build = Command::new("cc");
     build.args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"]).arg(&program).arg(file);
-    for package in [headers, "libcorosync-common-dev"] {
+    for package in headers.iter().chain(&["libcorosync-common-dev"]) {
         build.arg("-I").arg(unpacked(package, "usr/include")?);
     }
-    // The library may need others there.
-    build.arg("-L").arg(to).arg(format!("-l{library}"));
+    build.arg("-L").arg(to).args(libraries.iter().map(|name| format!("-l{name}")));
+    // They may need others there.
     build.arg(format!("-Wl,-rpath-link,{}", to.display()));
     let done = build.output().context("cannot run cc")?;
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

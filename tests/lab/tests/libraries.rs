@@ -2,10 +2,14 @@
 //! checks what members of a process group are told. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tests_lab::{Cluster, asked_for, client_libraries, group_program, guarded_program};
+use tests_lab::{
+    Cluster, asked_for, calls_program, client_libraries, group_program, guarded_program,
+};
 
 /// A cluster on whose hosts programs find our libraries, and the folder with these and with `group`.
 fn start(name: &str) -> (Cluster, tempfile::TempDir) {
@@ -42,6 +46,35 @@ fn changes(log: &str) -> BTreeMap<String, Vec<&str>> {
         }
     }
     all
+}
+
+/// The name that a library has for the loader, and its functions with their versions.
+fn interface(library: &Path) -> Vec<String> {
+    let show =
+        "readelf -d \"$0\" | grep -o 'soname: .*'; nm -D --defined-only \"$0\" | grep -o ' T .*'";
+    let shown = Command::new("sh").args(["-c", show]).arg(library).env("LC_ALL", "C").output();
+    String::from_utf8_lossy(&shown.unwrap().stdout).lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
+    if !asked_for() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    client_libraries(folder.path()).unwrap();
+    for name in [
+        "libcfg.so.7",
+        "libcmap.so.4",
+        "libcorosync_common.so.4",
+        "libcpg.so.4",
+        "libquorum.so.5",
+        "libvotequorum.so.8",
+    ] {
+        let theirs = interface(&Path::new("/usr/lib/x86_64-linux-gnu").join(name));
+        assert!(theirs.len() > 3 && theirs[0].contains(name), "{name}: {theirs:?}");
+        assert_eq!(interface(&folder.path().join(name)), theirs, "{name}");
+    }
 }
 
 #[test]
@@ -134,6 +167,9 @@ fn tools_of_debian_work_as_they_are() {
         assert_eq!(ours(line), run(line), "{line}");
     }
 
+    let calls = calls_program(folder.path()).unwrap();
+    cluster.sh("node1", &calls.display().to_string()).unwrap();
+
     let quorum = run("quorumtool -s");
     has(&quorum, &["Nodes:            3", "Quorate:          Yes", "Expected votes:   3", "node3"]);
     assert!(run("quorumtool -l").contains("node2"));
@@ -186,6 +222,8 @@ fn tools_of_debian_work_as_they_are() {
     // The daemon ends when it is asked to.
     run("cfgtool -H");
     cluster.wait("the daemon has ended", || cluster.json("node1", "cluster status").is_err());
+    cluster.sh("node2", "/usr/sbin/corosync-cfgtool -k 3").unwrap();
+    cluster.wait("that of node3 has ended", || cluster.json("node3", "cluster status").is_err());
 }
 
 #[test]
