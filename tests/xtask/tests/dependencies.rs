@@ -196,6 +196,22 @@ fn only_the_web_server_speaks_http() {
 }
 
 #[test]
+fn running_on_corosync_is_a_feature_that_can_be_left_out() {
+    let mut users = Vec::new();
+    for package in packages() {
+        for used in package["dependencies"].as_array().expect("a list") {
+            if used["name"] == "membership-corosync" {
+                users.push(package["name"].clone());
+                assert_eq!(used["optional"], true);
+                assert_eq!(package["features"]["corosync"][0], "dep:membership-corosync");
+                assert!(package["features"]["default"].is_null());
+            }
+        }
+    }
+    assert_eq!(users, ["crm-daemon"]);
+}
+
+#[test]
 fn the_simulator_links_no_driver() {
     check("rule 7", |name, used| {
         name != "tests-sim" || !(DRIVERS.contains(&used) || used == "tokio")
