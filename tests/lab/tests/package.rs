@@ -170,6 +170,13 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     for part in ["Online: [ node1 node2 ]", "vip", "corosync: active/", "pacemaker: active/"] {
         assert!(seen.contains(part), "{part}: {seen}");
     }
+    // Debian's libraries are still installed, but its programs get ours.
+    let notifyd = "exec corosync-notifyd -f -o >/run/notices 2>&1";
+    cluster.spawn("node1", &["sh", "-c", notifyd]).unwrap();
+    let is_told = || cluster.sh("node1", "grep 'is now quorate' /run/notices").is_ok();
+    cluster.wait("corosync-notifyd is served", is_told);
+    cluster.signal("node1", "corosync-notifyd", nix::sys::signal::Signal::SIGTERM).unwrap();
+    assert!(cluster.sh("node1", "corosync-cpgtool").unwrap().starts_with("Group Name"));
     web_server(&cluster);
 
     // The address does not even notice an upgrade.
