@@ -22,6 +22,13 @@ pub(crate) struct Span {
     pub(crate) len: u32,
 }
 
+impl Span {
+    #[inline]
+    pub(crate) fn range(self) -> Range<usize> {
+        self.start as usize..(self.start + self.len) as usize
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct NodeData {
     pub(crate) kind: Kind,

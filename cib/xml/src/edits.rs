@@ -52,7 +52,7 @@ pub fn edits(doc: &Doc, journal: &Journal, ignored: &str) -> Option<Vec<Edit>> {
     let mut walk = Walk {
         doc,
         before: &before,
-        ignored: doc.names().position(|name| name == ignored).map_or(NONE, |ix| ix as u32),
+        ignored: doc.names.find(ignored).unwrap_or(NONE),
         changed: FxHashSet::default(),
         inside: FxHashMap::default(),
         edits: Vec::new(),

@@ -15,6 +15,7 @@ mod edits;
 mod find;
 mod ids;
 mod journal;
+mod names;
 pub mod patch;
 mod read;
 mod transaction;

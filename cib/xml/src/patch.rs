@@ -104,6 +104,10 @@ pub fn ignore(patch: &mut Doc, path: &str) {
 /// An empty patchset with these versions; a missing one counts as 1.
 fn header(source: [Option<&str>; 3], target: [Option<&str>; 3]) -> Doc {
     let mut patch = Doc::new("diff");
+    // Enough for the usual change of one element, and the versions in the root.
+    patch.nodes.reserve(32);
+    patch.attrs.reserve(80);
+    patch.text.reserve(1024);
     let root = patch.root_id();
     patch.set_attr(root, "format", "2");
     let version = patch.append_element(root, "version");

@@ -153,12 +153,10 @@ fn parse_into(doc: &mut Doc, source: &str) -> Result<(), Failure> {
 
 /// Whether all names are such as others can read.
 fn check_names(doc: &Doc) -> Result<(), Failure> {
-    let Some(wrong) = doc.names().position(|name| !is_name(name)) else { return Ok(()) };
-    let has = |node: &Node<'_>| {
-        node.name() == &*doc.names[wrong] || node.numbered_attrs().any(|a| a.name_index() == wrong)
-    };
+    let Some(wrong) = doc.names().find(|name| !is_name(name)) else { return Ok(()) };
+    let has = |node: &Node<'_>| node.name() == wrong || node.attr(wrong).is_some();
     let offset = doc.root().descendants().find(has).and_then(|node| doc.offset(node.id()));
-    Err((offset.unwrap_or(0) as usize, format!("{:?} is not a valid name", doc.names[wrong])))
+    Err((offset.unwrap_or(0) as usize, format!("{wrong:?} is not a valid name")))
 }
 
 /// Whether it is a name by XML 1.0, 2.3; of characters beyond ASCII any.

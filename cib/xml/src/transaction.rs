@@ -61,7 +61,7 @@ impl Before {
     pub(crate) fn attrs<'a>(&self, doc: &'a Doc, ix: u32) -> Vec<(&'a str, &'a str)> {
         let attr = |at: u32| {
             let attr = self.attrs.get(&at).unwrap_or(&doc.attrs[at as usize]);
-            (&*doc.names[attr.name as usize], doc.slice(attr.value))
+            (&doc.names[attr.name], doc.slice(attr.value))
         };
         self.node(doc, ix).attrs().map(attr).collect()
     }
@@ -120,9 +120,7 @@ impl Doc {
         self.nodes.truncate(journal.nodes);
         self.attrs.truncate(journal.attrs);
         self.text.truncate(journal.text);
-        for name in self.names.drain(journal.names..) {
-            self.name_index.remove(&name);
-        }
+        self.names.truncate(journal.names);
         // An index that was made meanwhile lacks the ids that had been overwritten.
         for saved in &journal.saved {
             if let Saved::Node(ix, _) = saved {

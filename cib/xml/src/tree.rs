@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use rustc_hash::FxHashMap;
-
 use crate::arena::{AttrData, Kind, NONE, NodeData, Span};
 use crate::ids::Ids;
 use crate::journal::Journal;
+use crate::names::Names;
 
 /// The growth below which a compaction is not worthwhile, in nodes, attributes and bytes of text.
 const COMPACT_NODES_MIN: usize = 4096;
@@ -44,8 +43,7 @@ pub struct Doc {
     pub(crate) has_text: bool,
     pub(crate) attrs: Vec<AttrData>,
     pub(crate) text: String,
-    pub(crate) names: Vec<Box<str>>,
-    pub(crate) name_index: FxHashMap<Box<str>, u32>,
+    pub(crate) names: Names,
     /// Offsets of line starts in the source, for positions in messages.
     pub(crate) lines: Vec<u32>,
     pub(crate) ids: Ids,
@@ -86,17 +84,7 @@ impl Doc {
 
     /// All names of elements and attributes, each once.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.names.iter().map(|name| &**name)
-    }
-
-    pub(crate) fn intern(&mut self, name: &str) -> u32 {
-        if let Some(ix) = self.name_index.get(name) {
-            return *ix;
-        }
-        let ix = self.names.len() as u32;
-        self.names.push(name.into());
-        self.name_index.insert(name.into(), ix);
-        ix
+        self.names.iter()
     }
 
     /// A node that is about to change: remembered by an open journal.
@@ -161,11 +149,11 @@ impl Doc {
 
     #[inline]
     pub(crate) fn slice(&self, span: Span) -> &str {
-        &self.text[span.start as usize..(span.start + span.len) as usize]
+        &self.text[span.range()]
     }
 
     pub(crate) fn new_node(&mut self, kind: Kind, name: &str, text: &str) -> NodeId {
-        let name = if kind == Kind::Element { self.intern(name) } else { NONE };
+        let name = if kind == Kind::Element { self.names.intern(name) } else { NONE };
         let text = if text.is_empty() { Span::default() } else { self.store(text) };
         let id = self.nodes.len() as u32;
         self.has_text |= kind == Kind::Text;
@@ -198,7 +186,7 @@ impl Doc {
     pub(crate) fn push_attr(&mut self, id: NodeId, name: &str, value: &str) {
         let value = self.store(value);
         self.note_id(id, name, value);
-        let name = self.intern(name);
+        let name = self.names.intern(name);
         let Range { start, end } = self.nodes[id.index()].attrs();
         if end as usize != self.attrs.len() {
             // The next attributes belong to another element: move to the end.
@@ -213,8 +201,7 @@ impl Doc {
     /// Keeps the index of ids up to date with an attribute that is about to be written.
     fn note_id(&mut self, id: NodeId, name: &str, value: Span) {
         if name == "id" {
-            let end = (value.start + value.len) as usize;
-            self.ids.add(id.0, &self.text[value.start as usize..end]);
+            self.ids.add(id.0, &self.text[value.range()]);
         }
     }
 
@@ -240,8 +227,7 @@ impl Doc {
     }
 
     pub(crate) fn find_attr(&self, id: NodeId, name: &str) -> Option<u32> {
-        let found =
-            self.attrs_of(id).iter().position(|attr| &*self.names[attr.name as usize] == name)?;
+        let found = self.attrs_of(id).iter().position(|attr| self.names.is(attr.name, name))?;
         Some(self.nodes[id.index()].first_attr + found as u32)
     }
 
@@ -280,7 +266,7 @@ impl Doc {
     /// Gives the element `id` another name.
     pub fn rename(&mut self, id: NodeId, name: &str) {
         assert_eq!(self.nodes[id.index()].kind, Kind::Element, "only elements have names");
-        let name = self.intern(name);
+        let name = self.names.intern(name);
         if self.nodes[id.index()].name != name {
             self.node_mut(id.0).name = name;
         }
@@ -432,7 +418,7 @@ impl<'a> Node<'a> {
     pub fn name(self) -> &'a str {
         match self.data().name {
             NONE => "",
-            ix => &self.doc.names[ix as usize],
+            ix => &self.doc.names[ix],
         }
     }
 
@@ -522,13 +508,15 @@ impl<'a> Node<'a> {
     /// Child elements called `name`.
     pub fn children_named(self, name: &str) -> impl Iterator<Item = Node<'a>> + Clone + use<'a> {
         // There may be thousands of others, and numbers are compared faster than names.
-        let name = self.doc.name_index.get(name).copied();
-        self.children().filter(move |child| Some(child.data().name) == name)
+        let name = self.doc.names.find(name);
+        let first = name.and_then(|_| self.at(self.data().first_child));
+        let children = Children { next: first, elements_only: true };
+        children.filter(move |child| Some(child.data().name) == name)
     }
 
     /// The first child element called `name`.
     pub fn child(self, name: &str) -> Option<Node<'a>> {
-        self.children().find(|c| c.name() == name)
+        self.children_named(name).next()
     }
 
     /// This node and its descendants of every kind, in document order.
@@ -603,7 +591,7 @@ impl<'a> Attr<'a> {
 
     /// Its name.
     pub fn name(self) -> &'a str {
-        &self.doc.names[self.name_index()]
+        &self.doc.names[self.data.name]
     }
 
     /// Its value.

@@ -216,7 +216,8 @@ pub(crate) fn push_component(path: &mut String, name: &str, id: Option<&str>) {
 /// (`/cib/configuration/resources/primitive[@id='x']`). Text and comments have their element's
 /// path.
 pub fn path_of(node: crate::Node<'_>) -> String {
-    let mut chain = Vec::new();
+    // Enough for most paths in a CIB.
+    let (mut chain, mut out) = (Vec::with_capacity(8), String::with_capacity(192));
     let mut at = Some(node);
     while let Some(n) = at {
         if n.is_element() {
@@ -224,7 +225,6 @@ pub fn path_of(node: crate::Node<'_>) -> String {
         }
         at = n.parent();
     }
-    let mut out = String::new();
     chain.into_iter().rev().for_each(|n| push_component(&mut out, n.name(), n.attr("id")));
     out
 }

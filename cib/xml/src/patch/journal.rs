@@ -215,7 +215,7 @@ impl Walk<'_> {
         for ix in chain.into_iter().rev() {
             let name = match self.before.node(self.doc, ix).name {
                 NONE => "comment",
-                name => &self.doc.names[name as usize],
+                name => &self.doc.names[name],
             };
             let attrs = self.before.attrs(self.doc, ix);
             let id = attrs.iter().find(|(n, _)| *n == "id").map(|(_, v)| *v);

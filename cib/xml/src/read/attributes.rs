@@ -91,14 +91,14 @@ impl Attributes {
     /// and what follows its `=`.
     fn name<'t>(&mut self, doc: &mut Doc, last: u32, rest: &'t str) -> Option<(u32, &'t str)> {
         let guess = self.0[last as usize].next;
-        let guessed = doc.names.get(guess as usize).and_then(|name| rest.strip_prefix(&**name));
+        let guessed = doc.names.get(guess).and_then(|name| rest.strip_prefix(name));
         if let Some(after) = guessed.and_then(|after| after.strip_prefix('=')) {
             return Some((guess, after));
         }
         let end = rest.bytes().position(|byte| byte == b'=' || byte <= b' ')?;
         let (name, after) = rest.split_at(end);
         let after = after.strip_prefix('=').filter(|_| end > 0)?;
-        let number = doc.intern(name);
+        let number = doc.names.intern(name);
         self.know(doc);
         self.0[last as usize].next = number;
         Some((number, after))

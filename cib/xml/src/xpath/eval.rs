@@ -81,7 +81,7 @@ impl<'a> Eval<'a> {
     }
 
     fn attr_name(&self, at: u32) -> &'a str {
-        &self.doc.names[self.doc.attrs[at as usize].name as usize]
+        &self.doc.names[self.doc.attrs[at as usize].name]
     }
 
     fn expr(&self, expr: &Expr, cx: Context) -> Result<Val, XPathError> {
