@@ -15,18 +15,16 @@ pub struct ModelCache(Option<Known>);
 
 #[derive(Debug)]
 struct Known {
-    /// The schema that the CIB names.
-    schema: Option<String>,
-    /// The configuration as it is written.
-    written: Doc,
+    /// The latest CIB with this configuration.
+    doc: Arc<Doc>,
     read: Arc<Configuration>,
 }
 
 impl ModelCache {
     /// The same as [`Model::from_doc`].
     pub fn read(&mut self, doc: &Arc<Doc>, now: Time) -> Model {
-        let root = doc.root();
-        if let Some(known) = self.0.as_ref().filter(|known| known.is_of(root)) {
+        if let Some(known) = self.0.as_mut().filter(|known| known.is_of(doc.root())) {
+            known.doc = Arc::clone(doc);
             return Model::new(Arc::clone(&known.read), doc, now);
         }
         // Frees the memory before as much is needed again.
@@ -37,29 +35,30 @@ impl ModelCache {
             is_latest &= !matches!(step, Step::Rejected(..) | Step::Rewritten(..));
         });
         let read = Arc::new(Configuration::read(latest.root(), now));
-        self.0 = if is_latest { Known::new(root, &read) } else { None };
+        self.0 = if is_latest { Known::new(doc, &read) } else { None };
         Model::new(read, &latest, now)
     }
 }
 
 impl Known {
     /// `None` if what the configuration says depends on anything else.
-    fn new(root: Node<'_>, read: &Arc<Configuration>) -> Option<Known> {
-        let configuration = root.child("configuration")?;
+    fn new(doc: &Arc<Doc>, read: &Arc<Configuration>) -> Option<Known> {
+        let configuration = doc.root().child("configuration")?;
         // Dates depend on the time, and a reference may name an element of the status.
         let depends =
             |node: Node<'_>| node.name() == "date_expression" || node.attr("id-ref").is_some();
-        if configuration.descendants().any(depends) {
+        let may_depend = doc.names().any(|name| matches!(name, "date_expression" | "id-ref"));
+        if may_depend && configuration.descendants().any(depends) {
             return None;
         }
-        let schema = root.attr("validate-with").map(str::to_owned);
-        let written = Doc::from_node(configuration);
-        Some(Known { schema, written, read: Arc::clone(read) })
+        Some(Known { doc: Arc::clone(doc), read: Arc::clone(read) })
     }
 
     fn is_of(&self, root: Node<'_>) -> bool {
-        root.attr("validate-with") == self.schema.as_deref()
-            && root.child("configuration").is_some_and(|new| new.is_written_as(self.written.root()))
+        let known = self.doc.root();
+        let both = root.child("configuration").zip(known.child("configuration"));
+        root.attr("validate-with") == known.attr("validate-with")
+            && both.is_some_and(|(new, old)| new.is_written_as(old))
     }
 }
 
