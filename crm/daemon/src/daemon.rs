@@ -322,6 +322,7 @@ impl Daemon {
                 Some(at) => at.since(self.clock.now()).min(BEAT),
                 None => BEAT,
             };
+            let mut first = None;
             tokio::select! {
                 biased;
                 signalled = signals.next() => match signalled {
@@ -335,12 +336,14 @@ impl Daemon {
                         self.take(incoming);
                     }
                 }
-                Some(asked) = self.requests.next() => self.take(Incoming::Asked(asked)),
+                Some(asked) = self.requests.next() => first = Some(asked),
                 () = tokio::time::sleep(wait) => {}
             }
             // Tools are served no matter how busy the cluster is.
-            let waiting: Vec<_> = self.requests.waiting().collect();
+            let waiting: Vec<_> = first.into_iter().chain(self.requests.waiting()).collect();
+            self.ring.cork();
             waiting.into_iter().for_each(|asked| self.take(Incoming::Asked(asked)));
+            self.ring.flush();
             let now = self.clock.now();
             if self.node.poll_timeout().is_some_and(|at| at <= now) {
                 self.node.handle_timeout(now);

@@ -18,10 +18,10 @@ use std::time::Duration;
 use anyhow::Context;
 use cib_store::Who;
 use crm_api::{Login, Request, Response, exit};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::UCred;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::time::timeout;
 use tracing::info;
 
@@ -41,6 +41,8 @@ const QUEUE_MAX: usize = 256;
 /// The number of requests of one connection that are accepted before earlier ones have been
 /// answered. Users other than root and the cluster's own have only one.
 const AHEAD_MAX: usize = 64;
+/// The number of requests that the main loop takes before it looks at the cluster again.
+const BATCH_MAX: usize = 16;
 /// The maximum size of a request, except from root and the cluster's user.
 const OTHERS_FRAME_MAX: usize = 1 << 20;
 /// The maximum time from the first byte of a request to the last.
@@ -77,10 +79,11 @@ impl Requests {
         self.trusted.len() + self.others.len()
     }
 
-    /// At most one request of root or the cluster's user, and one of all others: each side is
+    /// Some requests of root or the cluster's user, and at most one of all others: each side is
     /// served no matter how much the other one asks.
     pub(crate) fn waiting(&mut self) -> impl Iterator<Item = ClientRequest> {
-        [self.trusted.try_recv().ok(), self.others.try_recv().ok()].into_iter().flatten()
+        let trusted = std::iter::from_fn(|| self.trusted.try_recv().ok()).take(BATCH_MAX);
+        trusted.chain(self.others.try_recv().ok())
     }
 }
 
@@ -194,6 +197,7 @@ impl Desk {
     ) -> anyhow::Result<()> {
         let (turns, answers) = mpsc::channel(limits.ahead);
         let peer = Peer { who, register: &self.register, pam_service: &self.pam_service };
+        let (reader, writer) = (BufReader::new(reader), BufWriter::new(writer));
         tokio::try_join!(take(reader, limits, peer, sink, turns), answer(writer, answers))?;
         Ok(())
     }
@@ -400,13 +404,29 @@ async fn answer(
     mut stream: impl AsyncWrite + Unpin,
     mut turns: mpsc::Receiver<Answers>,
 ) -> anyhow::Result<()> {
-    while let Some(mut answers) = turns.recv().await {
-        while let Some(response) = answers.recv().await {
+    while let Some(mut answers) = next_or_flush(&mut turns, &mut stream).await? {
+        while let Some(response) = next_or_flush(&mut answers, &mut stream).await? {
             let frame = crm_ipc::encode(&response)?;
-            timeout(ANSWER_TIME, send(&mut stream, &frame)).await??;
+            timeout(ANSWER_TIME, stream.write_all(&frame)).await??;
         }
     }
-    Ok(())
+    Ok(timeout(ANSWER_TIME, stream.flush()).await??)
+}
+
+/// The next item of a queue. Replies that are ready together are sent together, but none waits for
+/// a later one.
+async fn next_or_flush<T>(
+    queue: &mut mpsc::Receiver<T>,
+    stream: &mut (impl AsyncWrite + Unpin),
+) -> anyhow::Result<Option<T>> {
+    match queue.try_recv() {
+        Ok(item) => Ok(Some(item)),
+        Err(TryRecvError::Disconnected) => Ok(None),
+        Err(TryRecvError::Empty) => {
+            timeout(ANSWER_TIME, stream.flush()).await??;
+            Ok(queue.recv().await)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -139,34 +139,48 @@ impl Receiver {
 
 #[derive(Default)]
 struct Bytes {
-    /// The number of waiting bytes, and whether the loop wants no more of the ring.
-    waiting: Mutex<(usize, bool)>,
+    waiting: Mutex<Waiting>,
     room: Condvar,
+}
+
+#[derive(Default)]
+struct Waiting {
+    bytes: usize,
+    /// The ring's thread waits until there are fewer.
+    wants_room: bool,
+    /// The loop wants no more of the ring.
+    refused: bool,
 }
 
 impl Bytes {
     /// Waits for room. Returns false if the loop does not want the event.
     fn add(&self, bytes: usize) -> bool {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let full = |(waiting, refused): &mut (usize, bool)| {
-            !*refused && bytes > 0 && *waiting > 0 && waiting.saturating_add(bytes) > BYTES_MAX
+        let full = |waiting: &mut Waiting| {
+            let fits = waiting.bytes == 0 || waiting.bytes.saturating_add(bytes) <= BYTES_MAX;
+            let waits = !waiting.refused && bytes > 0 && !fits;
+            waiting.wants_room |= waits;
+            waits
         };
         let waited = self.room.wait_while(waiting, full);
         let mut waiting = waited.unwrap_or_else(PoisonError::into_inner);
-        waiting.0 += bytes;
-        !waiting.1
+        waiting.bytes += bytes;
+        !waiting.refused
     }
 
     fn remove(&self, bytes: usize) {
         if bytes > 0 {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-            waiting.0 = waiting.0.saturating_sub(bytes);
-            self.room.notify_all();
+            waiting.bytes = waiting.bytes.saturating_sub(bytes);
+            // It is a system call even if nobody waits.
+            if std::mem::take(&mut waiting.wants_room) {
+                self.room.notify_all();
+            }
         }
     }
 
     fn refuse(&self) {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).1 = true;
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).refused = true;
         self.room.notify_all();
     }
 }
@@ -191,13 +205,13 @@ mod tests {
             second.send_message(message(1));
             sent.send(()).unwrap();
         });
-        assert_eq!(receiver.bytes.waiting.lock().unwrap().0, BYTES_MAX);
+        assert_eq!(receiver.bytes.waiting.lock().unwrap().bytes, BYTES_MAX);
         assert!(is_sent.try_recv().is_err());
         assert!(receiver.try_recv().is_some());
         is_sent.recv().unwrap();
         thread.join().unwrap();
         assert!(receiver.try_recv().is_some());
-        assert_eq!(receiver.bytes.waiting.lock().unwrap().0, 0);
+        assert_eq!(receiver.bytes.waiting.lock().unwrap().bytes, 0);
     }
 
     #[test]

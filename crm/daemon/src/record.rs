@@ -37,7 +37,9 @@ impl Record {
 
     /// Appends an entry. After an error the file is reopened for the next one.
     pub(crate) fn append(&mut self, entry: &Entry) -> io::Result<()> {
-        let mut line = serde_json::to_vec(entry)?;
+        // Enough for most changes.
+        let mut line = Vec::with_capacity(2048);
+        serde_json::to_writer(&mut line, entry)?;
         line.push(b'\n');
         let (mut file, mut size) = match self.open.take() {
             Some(open) => open,

@@ -85,6 +85,7 @@ pub(crate) struct Ring {
     /// Messages that the ring had no room for yet, in order.
     waiting: VecDeque<(Vec<u8>, Guarantee)>,
     waiting_bytes: usize,
+    is_corked: bool,
 }
 
 impl Ring {
@@ -145,8 +146,16 @@ impl Ring {
         }
         self.waiting_bytes += bytes.len();
         self.waiting.push_back((bytes, guarantee));
-        self.flush();
+        if !self.is_corked {
+            self.flush();
+        }
         Ok(())
+    }
+
+    /// Collects messages until [`Ring::flush`]. Then they share a rotation of the token, and a write to the disk
+    /// of each member.
+    pub(crate) fn cork(&mut self) {
+        self.is_corked = true;
     }
 
     /// Whether tools have to wait before they may send more requests.
@@ -161,6 +170,7 @@ impl Ring {
 
     /// Sends the waiting messages.
     pub(crate) fn flush(&mut self) {
+        self.is_corked = false;
         while let Some((bytes, guarantee)) = self.waiting.pop_front() {
             let size = bytes.len();
             match self.transport.submit(bytes.clone(), guarantee) {
@@ -182,7 +192,8 @@ impl Ring {
     }
 
     /// Leaves the ring, so that the others do not have to wait for a timeout.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn leave(&mut self) {
+        self.flush();
         self.transport.leave();
     }
 
@@ -405,7 +416,13 @@ impl Prepared {
             clients.connect(transport.clone());
             Box::new(transport)
         };
-        Ok(Ring { progress, transport, waiting: VecDeque::new(), waiting_bytes: 0 })
+        Ok(Ring {
+            progress,
+            transport,
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            is_corked: false,
+        })
     }
 
     #[cfg(feature = "corosync")]
