@@ -151,6 +151,10 @@ impl Totem {
         let others: Arc<[NodeId]> = self.others().into();
         let late = if batch.len() <= BEFORE_TOKEN_MIN { 0 } else { batch.len() / 2 };
         let after = batch.split_off(batch.len() - late);
+        // It takes a while to seal a large batch. This node has it already, and can use that time.
+        if late > 0 && self.phase == Phase::Operational {
+            self.deliver_ready();
+        }
         let frames = |batch: Vec<Data>| batch.into_iter().map(Frame::Data);
         frames(batch).for_each(|frame| self.effects.push_frame(others.clone(), frame));
         self.pass_token(&token);
