@@ -2,6 +2,7 @@
 
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::time::Instant;
 
 use membership_api::{Library, Request, Response, frame};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -34,6 +35,8 @@ pub(crate) struct Client {
     pub(crate) waits: Option<Request>,
     /// It has sent messages for which there is no room yet.
     pub(crate) is_blocked: bool,
+    /// It sends a stream of messages, which are left to accumulate until then.
+    pub(crate) read_after: Option<Instant>,
     /// It has closed the connection for events. What it has sent before is still taken.
     pub(crate) has_ended: bool,
     pub(crate) is_behind: bool,
@@ -62,6 +65,7 @@ impl Client {
             answers: Outgoing::default(),
             waits: None,
             is_blocked: false,
+            read_after: None,
             has_ended: false,
             is_behind: false,
             tracks: false,
@@ -77,7 +81,8 @@ impl Client {
 
     /// Whether its requests are read now.
     pub(crate) fn is_heard(&self) -> bool {
-        !self.is_blocked && self.waits.is_none() && self.answers.is_empty()
+        let is_ready = !self.is_blocked && self.read_after.is_none();
+        is_ready && self.waits.is_none() && self.answers.is_empty()
     }
 
     /// Part of an event.

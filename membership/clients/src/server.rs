@@ -34,6 +34,9 @@ const CLIENTS_MAX: (usize, usize) = (256, 128);
 /// Connections that have not said what they want, and how long they may take for that.
 const STRANGERS_MAX: usize = 64;
 const GREETING: Duration = Duration::from_secs(10);
+/// The pause between two reads of a stream of messages. Without it, every few of them would take a rotation of the
+/// token, which leaves programs less of the processors.
+const STREAM_PAUSE: Duration = Duration::from_micros(900);
 /// Bytes from the ring that are handled before programs get theirs.
 const ROUND: usize = 1 << 20;
 
@@ -174,7 +177,8 @@ impl Server {
         let machines = [self.groups.poll_timeout(), self.device.poll_timeout()];
         let machines = machines.into_iter().flatten().map(|at| at.since(self.now()));
         let until = |at: Instant| at.saturating_duration_since(Instant::now());
-        let others = [self.look_at, self.question.as_ref().map(Question::until)];
+        let read = self.clients.values().filter_map(|client| client.read_after).min();
+        let others = [self.look_at, self.question.as_ref().map(Question::until), read];
         let greeting = self.strangers.first().map(|stranger| until(stranger.since + GREETING));
         let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
         // Rounded up, so that it is time when this is over.
@@ -317,7 +321,11 @@ impl Server {
         };
         let Some(stream) = &client.requests else { return };
         match client.input.read(stream) {
-            Ok(true) => self.process(id),
+            Ok(true) => {
+                let pauses = client.input.is_short_stream();
+                client.read_after = pauses.then(|| Instant::now() + STREAM_PAUSE);
+                self.process(id);
+            }
             Ok(false) | Err(_) => self.part(id),
         }
     }
@@ -446,6 +454,9 @@ impl Server {
                 "the program that is the quorum device has been silent for too long, so this node does \
                  not have its votes: check corosync-qdevice and its connection to the witness"
             );
+        }
+        for client in self.clients.values_mut() {
+            client.read_after.take_if(|at| *at <= Instant::now());
         }
         if self.look_at.is_some_and(|at| at <= Instant::now()) {
             self.look_now();

@@ -14,6 +14,8 @@ const READ: usize = 64 << 10;
 const KEPT: usize = 2 << 20;
 /// How much of what a program has sent becomes one message of the ring, unless a single one is larger.
 const BATCH_MAX: usize = 60_000;
+/// A program that sends so many messages between two reads does not wait for answers.
+const STREAM: usize = 8;
 /// Parts that are written at once.
 const PARTS: usize = 64;
 
@@ -150,6 +152,19 @@ impl Input {
         }
     }
 
+    /// Whether the last read has brought many messages, and there was room for more.
+    pub(crate) fn is_short_stream(&self) -> bool {
+        let mut rest = &self.bytes[self.start..self.end];
+        let mut skip_message = || match frame::first(rest, MESSAGE_MAX) {
+            Ok(Some((Kind::Message, _, whole))) => {
+                rest = &rest[whole..];
+                true
+            }
+            _ => false,
+        };
+        self.end < self.bytes.len() && (0..STREAM).all(|_| skip_message())
+    }
+
     /// The next `count` bytes.
     pub(crate) fn peek(&self, count: usize) -> &[u8] {
         &self.bytes[self.start..self.start + count]
@@ -195,6 +210,17 @@ mod tests {
         assert!(outgoing.is_empty());
         drop(one);
         assert!(!input.read(&two).unwrap());
+    }
+
+    #[test]
+    fn only_many_messages_that_leave_room_are_a_short_stream() {
+        for (size, count, is_short) in [(64, 7, false), (64, 8, true), (1000, 100, false)] {
+            let (one, two) = UnixStream::pair().unwrap();
+            (&one).write_all(&message(size).repeat(count)).unwrap();
+            let mut input = Input::default();
+            input.read(&two).unwrap();
+            assert_eq!(input.is_short_stream(), is_short, "{count} of {size} bytes");
+        }
     }
 
     #[test]
