@@ -19,7 +19,7 @@ const DATAGRAM: usize = 60_000;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Numbers of members
-    #[arg(long, value_delimiter = ',', default_values_t = [2, 3])]
+    #[arg(long, value_delimiter = ',', default_values_t = [2, 3, 5])]
     members: Vec<usize>,
     /// Sizes of messages, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 1000, 64_000, 1_000_000])]
@@ -167,14 +167,20 @@ fn measure(
             let senders = if is_alone { "one sender" } else { "all send" };
             figures.push((format!("{size} bytes, {senders}: messages/s"), false, rate.sum()));
         }
-        let group = format!("trip-{size}");
-        let listen = format!("GROUP={group} {program} rate {members} {size} 1 0");
-        for node in &nodes[1..] {
-            cluster.spawn(node, &["sh", "-c", &listen])?;
+        // A sender may get its own message back before that has been sent to anybody else.
+        for (verb, until) in [("trip", "back at the sender"), ("ask", "answered by another")] {
+            let group = format!("{verb}-{size}");
+            for (at, node) in nodes.iter().enumerate().skip(1) {
+                let words = match verb == "ask" && at == members - 1 {
+                    true => format!("answer {members}"),
+                    false => format!("rate {members} {size} 1 0"),
+                };
+                cluster.spawn(node, &["sh", "-c", &format!("GROUP={group} {program} {words}")])?;
+            }
+            let text = exec(&nodes[0], &group, &format!("{verb} {members} {size} 25 20"))?;
+            let middle = text.split_whitespace().nth(1).context("a time")?.parse()?;
+            figures.push((format!("{size} bytes, idle: µs until {until}"), true, middle));
         }
-        let text = exec(&nodes[0], &group, &format!("trip {members} {size} 20 50"))?;
-        let middle = text.split_whitespace().nth(1).context("a time")?.parse()?;
-        figures.push((format!("{size} bytes, idle: round trip in µs"), true, middle));
     }
     Ok(figures)
 }

@@ -9,7 +9,7 @@ use crm_ipc::Client;
 use tests_lab::{Bmc, Cluster, Lab};
 
 use crate::report::Report;
-use crate::steps::{Events, run_dir_of};
+use crate::steps::{Events, run_dir_of, wall_ms};
 use crate::tools::daemons_cpu;
 
 /// The time limit for each step.
@@ -79,10 +79,18 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     report.add(&format!("false alarms in {} s", args.stay), "", alarms as f64);
 
     let lost = many.cluster.nodes()[nodes / 2].clone();
-    let since = Instant::now();
+    let (since, since_ms) = (Instant::now(), wall_ms());
     many.cluster.power_off(&lost)?;
     many.wait("the others continue without a lost node", |info| members(info) == nodes - 1)?;
-    report.add("a lost node is left out", "s", since.elapsed().as_secs_f64());
+    let answered = since.elapsed();
+    let steps: Vec<_> = events.iter().map(|of| of.steps(since_ms, &lost, "")).collect();
+    let noticed = steps.iter().filter_map(|[gathers, ..]| *gathers).min();
+    let left_out = steps.iter().filter_map(|[_, membership, ..]| *membership).max();
+    for (step, ms) in [("a lost node is noticed", noticed), ("all have left it out", left_out)] {
+        let ms = ms.with_context(|| format!("no daemon has reported that {step}"))?;
+        report.add(step, "s", Duration::from_millis(ms).as_secs_f64());
+    }
+    report.add("all have said so when asked", "s", answered.as_secs_f64());
     if args.json {
         println!("{:#}", report.json());
     } else {

@@ -8,8 +8,10 @@
  *                                      prints its own messages a second
  *   group trip MEMBERS SIZE COUNT MS   sends COUNT messages, each MS after the last one has come back;
  *                                      prints the middle and the 99th percentile of the microseconds
+ *   group ask MEMBERS SIZE COUNT MS    the same, but each message has to be answered by another member
+ *   group answer MEMBERS               answers each message of another member with a short one
  *
- * The last two take the name of the group from the environment variable GROUP.
+ * All but the first take the name of the group from the environment variable GROUP.
  */
 #include <errno.h>
 #include <poll.h>
@@ -31,11 +33,12 @@ struct head {
 static cpg_handle_t handle;
 static struct cpg_name group;
 static unsigned int node;
+static uint32_t own_pid;
 static int fd;
 
 static int prints;
 static size_t members, most_members;
-static unsigned long sent, came_back;
+static unsigned long sent, came_back, from_others;
 static volatile sig_atomic_t ends;
 
 static void fail(const char *what, int error)
@@ -75,10 +78,12 @@ static void on_message(cpg_handle_t h, const struct cpg_name *name, uint32_t fro
 				fail("content", (int)at);
 		printf("M %u/%u %u %zu\n", from, pid, head->number, size);
 	}
-	if (from == node && pid == (uint32_t)getpid()) {
+	if (from == node && pid == own_pid) {
 		if (head->number != came_back)
 			fail("order of own messages", (int)head->number);
 		came_back++;
+	} else {
+		from_others++;
 	}
 }
 
@@ -231,7 +236,19 @@ static int by_size(const void *one, const void *two)
 	return (a > b) - (a < b);
 }
 
-static int trip(size_t wanted, size_t size, int count, int pause_ms)
+static int answer(size_t wanted)
+{
+	await_members(wanted);
+	while (members >= wanted && !ends) {
+		while (sent < from_others && try_to_send(sizeof(struct head)))
+			;
+		dispatch(100);
+	}
+	return 0;
+}
+
+/* A trip ends when the counter has caught up with the messages that were sent. */
+static int trip(size_t wanted, size_t size, int count, int pause_ms, const unsigned long *counter)
 {
 	double *times = calloc((size_t)count, sizeof *times);
 
@@ -243,7 +260,7 @@ static int trip(size_t wanted, size_t size, int count, int pause_ms)
 		begin = now();
 		while (!try_to_send(size))
 			dispatch(0);
-		while (came_back < sent)
+		while (*counter < sent)
 			dispatch(1000);
 		times[at] = (now() - begin) * 1e6;
 	}
@@ -254,19 +271,28 @@ static int trip(size_t wanted, size_t size, int count, int pause_ms)
 
 int main(int count, char **words)
 {
+	const char *name = getenv("GROUP") ? getenv("GROUP") : "benchmark";
+
+	own_pid = (uint32_t)getpid();
 	signal(SIGTERM, on_signal);
 	if (count == 4 && !strcmp(words[1], "follow")) {
 		join(words[2]);
 		return follow(strtoul(words[3], NULL, 10));
 	}
+	if (count == 3 && !strcmp(words[1], "answer")) {
+		join(name);
+		return answer(strtoul(words[2], NULL, 10));
+	}
 	if (count == 6) {
 		size_t wanted = strtoul(words[2], NULL, 10), size = strtoul(words[3], NULL, 10);
 
-		join(getenv("GROUP") ? getenv("GROUP") : "benchmark");
+		join(name);
 		if (!strcmp(words[1], "rate"))
 			return rate(wanted, size, atof(words[4]), atoi(words[5]));
 		if (!strcmp(words[1], "trip"))
-			return trip(wanted, size, atoi(words[4]), atoi(words[5]));
+			return trip(wanted, size, atoi(words[4]), atoi(words[5]), &came_back);
+		if (!strcmp(words[1], "ask"))
+			return trip(wanted, size, atoi(words[4]), atoi(words[5]), &from_others);
 	}
 	fprintf(stderr, "see the head of the source\n");
 	return 64;
