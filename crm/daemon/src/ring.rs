@@ -146,7 +146,8 @@ impl Ring {
         }
         self.waiting_bytes += bytes.len();
         self.waiting.push_back((bytes, guarantee));
-        if !self.is_corked {
+        // Otherwise tools would be refused although the ring has room.
+        if !self.is_corked || self.is_busy() {
             self.flush();
         }
         Ok(())
@@ -537,5 +538,68 @@ fn health(status: &transport::Status, names: &BTreeMap<NodeId, String>) -> RingH
         resent_tokens: status.ring.resent_tokens,
         resent_messages: status.ring.resent_messages,
         peers: peers.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use membership_conf::Change;
+
+    use super::*;
+
+    /// Accepts all messages.
+    struct Roomy;
+
+    impl transport::Membership for Roomy {
+        fn is_alive(&self) -> bool {
+            true
+        }
+
+        fn submit(&self, _: Vec<u8>, _: Guarantee) -> Result<(), SubmitError> {
+            Ok(())
+        }
+
+        fn set_expected_votes(&self, _: u32) -> Result<(), SubmitError> {
+            Err(SubmitError::Stopped)
+        }
+
+        fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
+            Err(SubmitError::Stopped)
+        }
+
+        fn reload(
+            &self,
+            _: transport::Reload,
+            _: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
+        ) -> Result<(), SubmitError> {
+            Err(SubmitError::Stopped)
+        }
+
+        fn status_with(
+            &self,
+            _: Box<dyn FnOnce(transport::Status) + Send>,
+        ) -> Result<(), SubmitError> {
+            Err(SubmitError::Stopped)
+        }
+
+        fn synced(&self, _: u64) {}
+
+        fn leave(&self) {}
+    }
+
+    #[test]
+    fn messages_are_collected_but_no_tool_is_refused_for_that() {
+        let mut ring = Ring {
+            progress: Arc::default(),
+            transport: Box::new(Roomy),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            is_corked: false,
+        };
+        ring.cork();
+        ring.send(vec![0], Guarantee::Agreed).unwrap();
+        assert_eq!(ring.backlog(), 1);
+        ring.send(vec![0; BUSY_BYTES], Guarantee::Agreed).unwrap();
+        assert_eq!((ring.backlog(), ring.is_busy()), (0, false));
     }
 }
