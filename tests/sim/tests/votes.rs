@@ -1,4 +1,5 @@
-//! Nodes whose votes are not expected any longer, with `allow_downscale`; tie breakers; nodes that only vote.
+//! Nodes whose votes are not expected any longer, with `allow_downscale`; tie breakers; nodes that only vote;
+//! votes of a witness that linger.
 
 use tests_sim::play;
 
@@ -118,6 +119,73 @@ fn a_node_that_starts_with_nobody_but_one_that_only_votes_waits_for_the_others()
          at 30s expect db stopped
          at 30s power on node2
          at 60s expect all well",
+    );
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+/// Both nodes get the vote of the witness, and neither can fence the other one.
+const BOTH_HAVE_THE_VOTE: &str = "nodes 2
+    witness
+    lingering-votes
+    at 0s node1 fence device fails
+    at 0s node2 fence device fails
+    at 0s node1 does not reach the witness
+    at 10s partition node1 | node2
+    at 20s expect node1 quorate
+    at 20s expect node2 quorate
+";
+
+#[test]
+fn of_two_nodes_with_the_vote_only_the_one_that_has_fenced_the_other_acknowledges_changes() {
+    let wrong = wrong(
+        BOTH_HAVE_THE_VOTE,
+        "at 20s on node1 write change-a
+         at 25s expect no answer
+         at 25s on node2 write change-b
+         at 30s expect no answer
+         at 30s node1 fence device works
+         at 90s expect done
+         at 90s expect db on node2
+         at 90s expect node1 without quorum
+         at 90s node2 fence device works
+         at 90s node1 reaches the witness again
+         at 90s heal
+         at 140s expect change-b written on node1 node2
+         at 140s expect change-a written nowhere
+         at 140s expect all well",
+    );
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+/// Both feed their watchdogs.
+#[test]
+fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
+    let wrong = wrong(
+        BOTH_HAVE_THE_VOTE,
+        "with watchdogs
+         at 120s expect node1 quorate
+         at 120s expect node2 quorate
+         at 120s expect db running
+         at 120s expect web running",
+    );
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+#[test]
+fn of_two_halves_with_the_vote_one_fences_the_other() {
+    let wrong = wrong(
+        "nodes 4\nwitness\nlingering-votes\n",
+        "at 0s node1 does not reach the witness
+         at 0s node2 does not reach the witness
+         at 10s partition node1 node2 | node3 node4
+         at 13s expect node1 quorate
+         at 13s expect node3 quorate
+         at 50s expect node3 without quorum
+         at 50s expect db running
+         at 50s node1 reaches the witness again
+         at 50s node2 reaches the witness again
+         at 50s heal
+         at 100s expect all well",
     );
     assert!(wrong.is_empty(), "{wrong:?}");
 }

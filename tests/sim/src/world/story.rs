@@ -2,11 +2,12 @@
 //!
 //! A story begins with a description and a cluster: `nodes COUNT` (default 3), `votes NODE COUNT`,
 //! `votes-only NODE` (it only votes), `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (so
-//! many are always expected), `tie-breaker NODE...`, `witness`, `links COUNT`,
+//! many are always expected), `tie-breaker NODE...`, `witness`, `lingering-votes` (a node that does not
+//! reach the witness has its vote all the same, as may happen with `corosync-qdevice`), `links COUNT`,
 //! `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which starts after
 //! `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a machine or
 //! in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
-//! `option NAME=VALUE`. Its steps begin once that cluster is up and idle:
+//! `with watchdogs`, `option NAME=VALUE`. Its steps begin once that cluster is up and idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
 //! - `at SECONDSs expect CLAIM`: an expectation, see [`World::claim`]
@@ -192,6 +193,7 @@ impl World {
             "allow-downscale",
             "tie-breaker",
             "witness",
+            "lingering-votes",
             "links",
             "with",
             "option",
@@ -220,6 +222,9 @@ impl World {
         if !find("witness").is_empty() {
             world.rules = votes::with_device(world.rules);
         }
+        if let Some(device) = &mut world.rules.device {
+            device.may_linger = !find("lingering-votes").is_empty();
+        }
         world.rules.wait_for_all |= !find("wait-for-all").is_empty();
         if !find("last-man-standing").is_empty() {
             world.rules.wait_for_all = true;
@@ -238,6 +243,7 @@ impl World {
         for id in world.names.keys().copied().collect::<Vec<_>>() {
             world.schedule(Instant(0), What::Boot(id));
         }
+        world.start_watchdogs();
         world.until(1_500);
         world.ask(NodeId(1), resources::load(world.workload, &world.names.clone()));
         world.until(2_000);

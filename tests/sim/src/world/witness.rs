@@ -132,6 +132,11 @@ impl World {
         }
     }
 
+    /// Whether a node that does not reach the witness claims its vote.
+    fn votes_linger(&self) -> bool {
+        self.rules.device.is_some_and(|device| device.may_linger)
+    }
+
     pub(super) fn device_effect(&mut self, id: NodeId, incarnation: u64, effect: client::Effect) {
         match effect {
             client::Effect::Connect => {
@@ -140,6 +145,7 @@ impl World {
             client::Effect::Send(bytes) => self.send_to_witness(id, incarnation, Some(bytes)),
             client::Effect::Close => self.send_to_witness(id, incarnation, None),
             client::Effect::Vote { ring, vote } => {
+                let vote = vote || (self.votes_linger() && self.faults.witness_cut.contains(&id));
                 self.trace(|| format!("{id} has the witness's vote: {vote}"));
                 self.send_control(id, Control::Device { ring: ring.seq, vote });
             }
@@ -187,10 +193,11 @@ impl World {
     }
 
     /// Even where a minority may be quorate, at most one partition is, except for a moment until nodes
-    /// have noticed that they are alone.
+    /// have noticed that they are alone. Votes that linger are an exception, as is `two_node`.
     pub(super) fn check_partitions(&mut self) {
         let Rules { device, last_man_standing, allow_downscale, .. } = &self.rules;
-        if device.is_none() && last_man_standing.is_none() && !allow_downscale {
+        let may_be_few = device.is_some() || last_man_standing.is_some() || *allow_downscale;
+        if !may_be_few || self.votes_linger() {
             return;
         }
         let daemons = self.hosts.values().filter_map(|host| Some((host, host.daemon.as_ref()?)));
