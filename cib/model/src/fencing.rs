@@ -256,6 +256,12 @@ pub(crate) fn is_for_cluster(name: &str) -> bool {
     name.starts_with("pcmk_") || matches!(name, "priority" | "action")
 }
 
+/// Whether two sets of parameters agree on which nodes a device fences, and on how it names them.
+fn have_same_targets(one: &Attrs, other: &Attrs) -> bool {
+    let names = one.iter().chain(other.iter()).map(|(name, _)| &**name);
+    names.filter(|name| name.starts_with("pcmk_host_")).all(|name| one.get(name) == other.get(name))
+}
+
 /// The devices of a resource and of what it holds. `outer` has the ids and meta-attributes of what
 /// is around it, the outermost first.
 fn add_devices<'a>(
@@ -280,6 +286,9 @@ fn add_devices<'a>(
                 ..RuleInput::default()
             };
             def.params.unpack(&on_node, &mut own, &mut None);
+            // With the address of one block and the outlets of another, the wrong node would be
+            // switched off, and that would pass for a fence.
+            let own = if have_same_targets(&own, &common) { &own } else { &common };
             let common = common.iter().filter(|(name, _)| is_for_cluster(name));
             let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
             // The first are the defaults of all resources.
@@ -367,19 +376,36 @@ mod tests {
         assert!(before.0 && before.1 != after.1, "{after:?}");
     }
 
-    #[test]
-    fn rules_about_nodes_decide_what_an_agent_gets_there() {
-        let set = "<instance_attributes id='near' score='9'><rule id='r'><expression id='e' \
-            attribute='#uname' operation='eq' value='a'/></rule><nvpair id='r1' name='n' value='2'/>\
-            <nvpair id='r2' name='pcmk_host_list' value='b'/></instance_attributes>";
+    /// The parameters of a device on the nodes `a` and `b` and on none, if it has a block with `n=2`
+    /// and this pair where the expression holds.
+    fn params_where(expression: &str, pair: &str) -> [String; 3] {
+        let set = format!(
+            "<instance_attributes id='near' score='9'><rule id='r'><expression id='e' \
+             {expression}/></rule><nvpair id='r1' name='n' value='2'/><nvpair id='r2' {pair}/>\
+             </instance_attributes>"
+        );
         let first = "<instance_attributes id='fi'>";
         let doc = Doc::parse(&CIB.replace(first, &format!("{set}{first}"))).unwrap();
-        let params = |node: Option<&str>| {
+        [Some("a"), Some("b"), None].map(|node| {
             let found = fencing_on(doc.root(), Time::from_epoch(0), node);
             let pairs = found.devices[0].params.iter().map(|(n, v)| format!("{n}={v}"));
             pairs.collect::<Vec<String>>().join(" ")
-        };
-        assert_eq!([Some("a"), Some("b"), None].map(params), ["n=2", "n=1", "n=1"]);
+        })
+    }
+
+    const ON_A: &str = "attribute='#uname' operation='eq' value='a'";
+    const DELAY: &str = "name='pcmk_delay_base' value='5s'";
+
+    #[test]
+    fn rules_about_nodes_decide_what_an_agent_gets_there() {
+        assert_eq!(params_where(ON_A, DELAY), ["n=2", "n=1", "n=1"]);
+    }
+
+    #[test]
+    fn what_an_agent_gets_is_never_separated_from_the_nodes_that_it_is_for() {
+        let list = "name='pcmk_host_list' value='b'";
+        assert_eq!(params_where(ON_A, list), ["n=1"; 3]);
+        assert_eq!(params_where(&ON_A.replace("eq", "ne"), list), ["n=2 pcmk_host_list=b"; 3]);
     }
 
     const CIB: &str = "<cib epoch='1'><configuration><crm_config/><nodes><node id='1' uname='a'/></nodes>\
