@@ -9,7 +9,7 @@ use cib_xml::Node;
 use crate::attrs::{Attrs, Str};
 use crate::constraint::{Constraint, Location, LocationTarget};
 use crate::maintained::RecordedNode;
-use crate::model::{read_nodes, read_tags};
+use crate::model::{NodeType, read_nodes, read_tags};
 use crate::reader::Reader;
 use crate::role::Role;
 use crate::rule::{RuleInput, Submatches};
@@ -27,7 +27,13 @@ pub(crate) struct Bans {
 }
 
 impl Bans {
-    pub(crate) fn read(reader: &Reader<'_>, cib: Node<'_>, now: Time) -> Bans {
+    /// `cluster` is the name of the cluster.
+    pub(crate) fn read(
+        reader: &Reader<'_>,
+        cib: Node<'_>,
+        cluster: Option<&str>,
+        now: Time,
+    ) -> Bans {
         let section = |name: &str| crate::section(cib, name);
         let mut constraints = Vec::new();
         for node in
@@ -45,10 +51,18 @@ impl Bans {
             let mut attrs = Attrs::new();
             attrs.set("#uname", &node.name);
             attrs.set("#id", &node.id);
+            let is_remote = node.kind == Some(NodeType::Remote);
+            attrs.set("#kind", if is_remote { "remote" } else { "cluster" });
             node.attrs.unpack(&input, &mut attrs, &mut None);
             let state = RecordedNode::all(cib).find(|state| state.id() == Some(&*node.id));
             for (name, value) in state.into_iter().flat_map(RecordedNode::transient_values) {
                 attrs.set(name, value);
+            }
+            if let Some(cluster) = cluster {
+                attrs.set("#cluster-name", cluster);
+            }
+            if let Some(site) = attrs.get("site-name").or(cluster).map(str::to_owned) {
+                attrs.set("#site-name", &site);
             }
             nodes.push((node.name, attrs));
         }

@@ -130,7 +130,8 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
         .map(|n| Blocks::read(&reader, n, "meta_attributes", ""))
         .unwrap_or_default();
     let mut out = Fencing::default();
-    let bans = Bans::read(&reader, cib, now);
+    let options = cluster_options(cib, now);
+    let bans = Bans::read(&reader, cib, options.get("cluster-name"), now);
     let context = Context { now, bans: &bans, node: node.and_then(|name| bans.attributes(name)) };
     let resources = section("resources");
     let mut templates = resources.into_iter().flat_map(|all| all.children_named("template"));
@@ -144,7 +145,7 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
             add_devices(&def, &mut vec![("", &defaults)], &context, &mut out.devices);
         }
     }
-    match cluster_options(cib, now).watchdog_timeout() {
+    match options.watchdog_timeout() {
         Some(timeout) => add_watchdog(&mut out.devices, timeout),
         // Nobody has said that watchdogs count as fencing. Pacemaker refuses these as well.
         None => {
@@ -406,6 +407,26 @@ mod tests {
         let list = "name='pcmk_host_list' value='b'";
         assert_eq!(params_where(ON_A, list), ["n=1"; 3]);
         assert_eq!(params_where(&ON_A.replace("eq", "ne"), list), ["n=2 pcmk_host_list=b"; 3]);
+    }
+
+    #[test]
+    fn rules_know_the_kind_of_a_node_its_cluster_and_its_site() {
+        let options = "<crm_config><cluster_property_set id='o'><nvpair id='on' name='cluster-name' \
+            value='east'/></cluster_property_set></crm_config>";
+        let is_banned = |name: &str, value: &str| {
+            let rule = format!(
+                "><rule id='q' score='-INFINITY'><expression id='e' attribute='{name}' \
+                 operation='ne' value='{value}'/></rule></rsc_location>"
+            );
+            let cib = CIB.replace("<crm_config/>", options).replace("node='a' score='-5'/>", &rule);
+            let doc = Doc::parse(&cib).unwrap();
+            fencing(doc.root(), Time::from_epoch(0)).devices[0].banned.contains("a")
+        };
+        for (name, value) in
+            [("#kind", "cluster"), ("#cluster-name", "east"), ("#site-name", "east")]
+        {
+            assert!(!is_banned(name, value) && is_banned(name, "other"), "{name}");
+        }
     }
 
     const CIB: &str = "<cib epoch='1'><configuration><crm_config/><nodes><node id='1' uname='a'/></nodes>\
