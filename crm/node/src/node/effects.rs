@@ -57,6 +57,10 @@ impl Node {
                 let (cib, nodes) = (self.store.doc().root(), &self.setup.nodes);
                 let mut change = cib::classify(patch.root(), cib, nodes, config_changed, internal);
                 change.kept_changed |= config_changed && !internal && self.lists_voters();
+                // Rules of fence devices may refer to them, and only the DC makes plans.
+                if change.attributes && cib_model::has_rules(self.cib().root()) {
+                    self.configure(now);
+                }
                 let changes = cib::changes(new, &patch);
                 if change.kept_changed {
                     let by = asked.as_ref().map_or("", |asked| &asked.who.client);

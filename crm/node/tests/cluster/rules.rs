@@ -1,4 +1,4 @@
-//! Rules that hold for a time.
+//! Rules that hold for a time, or while a node has an attribute.
 
 use super::*;
 
@@ -27,4 +27,23 @@ fn are_called(at: u64) -> [bool; 2] {
 fn a_rule_ceases_to_hold_on_all_nodes_without_a_change_of_the_configuration() {
     assert_eq!(are_called(10_000), [false, false]);
     assert_eq!(are_called(500_000), [true, true]);
+}
+
+#[test]
+fn a_transient_attribute_counts_for_fence_devices_on_a_node_that_is_not_the_dc() {
+    let mut cluster = started();
+    let mut ask = |request: Request, until: u64| {
+        let who = cib_store::Who { user: "root".into(), ..Default::default() };
+        cluster.input(NodeId(2), Input::Client { id: until, who, request });
+        cluster.run(until);
+    };
+    let xml = "<rsc_location id='l' rsc='st'><rule id='l-r' score='-INFINITY'><expression id='l-e' \
+        attribute='path' operation='not_defined'/></rule></rsc_location>";
+    let target = cib_store::Target::Section("constraints".into());
+    let operation = cib_store::Operation::Create { target, xml: xml.into() };
+    ask(Request::Cib { operation, force: false }, 1000);
+    ask(Request::UpdateAttributes(vec![crm_attributes::Update::set("", "path", "1")]), 2000);
+    let (target, action) = ("n3".into(), "off".into());
+    ask(Request::Fence { target, action, timeout_ms: 60_000, delay_ms: Some(0), tag: None }, 3000);
+    assert!(cluster.log.contains(&"2: fence n3".to_owned()), "{:?}", cluster.log);
 }
