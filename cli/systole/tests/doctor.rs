@@ -5,14 +5,17 @@
 use std::process::Command;
 
 const CONF: &str = "totem {\n version: 2\n crypto_cipher: none\n crypto_hash: none\n}\nnodelist {\n \
-    node {\n nodeid: 1\n ring0_addr: 127.0.0.1\n }\n}\n";
+    node {\n nodeid: 1\n name: n1\n ring0_addr: 127.0.0.1\n }\n}\n";
 
-/// A fence device without the address that it needs, one without a key, and an agent that nobody has.
-const CIB: &str = r#"<cib validate-with="pacemaker-99.0"><configuration><crm_config/><nodes/><resources>
-    <primitive id="bmc" class="stonith" type="fence_systole_ipmi"/>
+/// A fence device that has an address only on other nodes, one without a key, and an agent that nobody has.
+const CIB: &str = r##"<cib validate-with="pacemaker-99.0"><configuration><crm_config/>
+    <nodes><node id="1" uname="n1"/></nodes><resources>
+    <primitive id="bmc" class="stonith" type="fence_systole_ipmi"><instance_attributes id="far">
+    <rule id="rule"><expression id="others" attribute="#uname" operation="ne" value="n1"/></rule>
+    <nvpair id="ip" name="ip" value="127.0.0.1"/></instance_attributes></primitive>
     <primitive id="disks" class="stonith" type="fence_mpath"/>
     <primitive id="db" class="ocf" provider="nobody" type="nothing"/>
-    </resources><constraints/></configuration><status/></cib>"#;
+    </resources><constraints/></configuration><status/></cib>"##;
 
 #[test]
 fn what_a_cluster_needs_and_the_machine_lacks_is_found() {
@@ -29,6 +32,7 @@ fn what_a_cluster_needs_and_the_machine_lacks_is_found() {
         "127.0.0.1 means this host only",
         "pacemaker-99.0, which this release does not know",
         "the fence device bmc does not answer",
+        "the BMC's address is missing",
         "/etc/multipath.conf has no reservation_key",
         "db cannot run here: the agent ocf:nobody:nothing is not installed",
     ] {

@@ -132,7 +132,7 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     let schema = cib.root().attr("validate-with").map(str::to_owned);
     facts.newer_schema = schema.filter(|name| cib_schema::Schema::named(name).is_none());
     let now = Date::now().time();
-    let devices = Configuration::from(cib_model::fencing(cib.root(), now)).devices;
+    let devices = Configuration::from(cib_model::fencing_on(cib.root(), now, name)).devices;
     let lists = devices.values().filter_map(|device| device.params.get("devices"));
     let disks = lists.flat_map(|list| list.split([',', ';', ' '])).map(PathBuf::from);
     facts.disks.extend(separate_paths(Path::new(SYS), disks));
