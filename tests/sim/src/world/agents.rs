@@ -262,6 +262,8 @@ impl World {
         let is_promoted = resource == "pg" && is_active && self.checker.is_active(PROMOTED, id);
         let is_liar = ended.lies && self.rng.chance(500);
         let answer = self.answers.get(&(resource.clone(), action.clone())).copied();
+        // The other instances of a clone answer as usual.
+        let answer = answer.filter(|answer| *answer != code::DEGRADED_PROMOTED || is_promoted);
         let code = match action.as_str() {
             _ if ended.refused => code::NOT_CONFIGURED,
             _ if answer.is_some() => answer.unwrap_or_default(),
