@@ -54,6 +54,26 @@ fn a_resource_is_failed_by_hand_and_recovered() {
     cluster.sh(other, "crm_resource --cleanup -r db").unwrap();
     cluster.settle();
     assert!(!failures().contains("Simulated failure"));
+    is_released_from_its_node(&cluster);
+}
+
+/// With `shutdown-lock`, `db` waits for its node until an operator says otherwise.
+fn is_released_from_its_node(cluster: &Cluster) {
+    cluster.must("node1", "property set shutdown-lock=true");
+    cluster.settle();
+    let node = wait_place(cluster, "db");
+    let other = cluster.another(&[&node]);
+    cluster.must(&node, "cluster stop");
+    cluster.wait("the node has left", || {
+        let status = cluster.json(other, "cluster status").unwrap_or_default();
+        let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
+        nodes.iter().any(|n| n["name"] == *node && n["member"] == false)
+    });
+    cluster.settle_on(&[other]);
+    let shown = cluster.sh(other, "crm_mon -1 -r").unwrap();
+    assert!(shown.contains("LOCKED"), "{shown}");
+    cluster.sh(other, &format!("crm_resource --refresh -r db -N {node}")).unwrap();
+    cluster.wait("it is released", || place(cluster, "db").as_deref() == Some(other));
 }
 
 #[test]
