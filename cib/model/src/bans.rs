@@ -102,6 +102,12 @@ impl Bans {
         banned.map(|((name, _), _)| name.to_string()).collect()
     }
 
+    /// Whether a rule has a say in [`Bans::of`] for this resource.
+    pub(crate) fn have_rules(&self, ids: &[&str]) -> bool {
+        let mut ruled = self.locations.iter().filter(|location| location.rule.is_some());
+        ruled.any(|location| self.applied(location, ids).is_some())
+    }
+
     /// How a constraint applies to the last of these resources, if it does.
     fn applied<'a>(&self, location: &'a Location, ids: &[&str]) -> Option<Applied<'a>> {
         let (score, role) = (location.score.as_deref(), location.role.as_deref());

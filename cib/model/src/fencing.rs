@@ -114,6 +114,9 @@ pub struct Fencing {
     pub levels: Vec<FenceLevel>,
     /// Permanent node attributes, for levels by attribute: (node, name) to value.
     pub node_attributes: BTreeMap<(String, String), String>,
+    /// Whether rules decide about the parameters or bans of a device, so that these may change with
+    /// node attributes.
+    pub has_rules: bool,
 }
 
 /// The fence devices and levels of a `<cib>` element at this time, for no node in particular.
@@ -142,7 +145,7 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
             continue;
         }
         if let Some(def) = ResourceDef::read(&reader, node) {
-            add_devices(&def, &mut vec![("", &defaults)], &context, &mut out.devices);
+            add_devices(&def, &mut vec![("", &defaults)], &context, &mut out);
         }
     }
     match options.watchdog_timeout() {
@@ -269,7 +272,7 @@ fn add_devices<'a>(
     def: &'a ResourceDef,
     outer: &mut Vec<(&'a str, &'a Blocks)>,
     context: &Context<'_>,
-    out: &mut Vec<FenceDevice>,
+    out: &mut Fencing,
 ) {
     let agent = (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref());
     let input = RuleInput { now: Some(context.now), agent, ..RuleInput::default() };
@@ -294,7 +297,8 @@ fn add_devices<'a>(
             let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
             // The first are the defaults of all resources.
             let ids: Vec<&str> = outer.iter().skip(1).map(|(id, _)| *id).collect();
-            out.push(FenceDevice {
+            out.has_rules |= def.params.have_rules() || context.bans.have_rules(&ids);
+            out.devices.push(FenceDevice {
                 id: def.id.to_string(),
                 agent: def.agent.as_deref().unwrap_or_default().to_owned(),
                 params: params.map(|(n, v)| (n.to_string(), v.to_string())).collect(),
@@ -407,6 +411,19 @@ mod tests {
         let list = "name='pcmk_host_list' value='b'";
         assert_eq!(params_where(ON_A, list), ["n=1"; 3]);
         assert_eq!(params_where(&ON_A.replace("eq", "ne"), list), ["n=2 pcmk_host_list=b"; 3]);
+    }
+
+    #[test]
+    fn only_the_rules_of_devices_make_them_depend_on_attributes() {
+        let has_rules = |resource: &str| {
+            let location = format!(
+                "<constraints><rsc_location id='p' rsc='{resource}'><rule id='q' score='-1'>\
+                 <expression id='e' {ON_A}/></rule></rsc_location>"
+            );
+            let doc = Doc::parse(&CIB.replace("<constraints>", &location)).unwrap();
+            fencing(doc.root(), Time::from_epoch(0)).has_rules
+        };
+        assert_eq!(["f", "other"].map(has_rules), [true, false]);
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl Configuration {
 
 impl From<Fencing> for Configuration {
     fn from(fencing: Fencing) -> Configuration {
-        let Fencing { devices, unused_watchdogs, levels, node_attributes } = fencing;
+        let Fencing { devices, unused_watchdogs, levels, node_attributes, .. } = fencing;
         let device = |device| {
             let FenceDevice { id, agent, params, unfences, banned } = device;
             (id.clone(), Device { id, agent, params, unfences, banned })

@@ -92,6 +92,8 @@ pub struct Node {
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     config_seen: bool,
+    /// See [`cib_model::Fencing::has_rules`].
+    devices_have_rules: bool,
     /// When the configuration is passed to the machines again, as a rule in it may begin or cease to hold.
     configured_until: Option<Instant>,
     /// What the configuration contains that this cluster does not support, as it was logged.
@@ -159,6 +161,7 @@ impl Node {
             own_sent: 0,
             plan_wanted: None,
             config_seen: false,
+            devices_have_rules: false,
             configured_until: None,
             unsupported: Vec::new(),
             unconfirmed: unconfirmed::Waiting::default(),
@@ -619,6 +622,7 @@ impl Node {
         let at = self.local_time(now);
         let root = self.store.doc().root();
         let fencing = cib_model::fencing_on(root, at, Some(self.name()));
+        self.devices_have_rules = fencing.has_rules;
         let devices = crm_fencer::Configuration::from(fencing);
         if *self.fencer.configuration() != devices {
             for flaw in devices.flaws() {

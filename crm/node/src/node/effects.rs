@@ -57,8 +57,8 @@ impl Node {
                 let (cib, nodes) = (self.store.doc().root(), &self.setup.nodes);
                 let mut change = cib::classify(patch.root(), cib, nodes, config_changed, internal);
                 change.kept_changed |= config_changed && !internal && self.lists_voters();
-                // Rules of fence devices may refer to them, and only the DC makes plans.
-                if change.attributes && cib_model::has_rules(self.cib().root()) {
+                // The DC reads the devices again with each plan, but the other members make none.
+                if change.attributes && self.devices_have_rules {
                     self.configure(now);
                 }
                 let changes = cib::changes(new, &patch);
