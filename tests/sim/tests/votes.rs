@@ -166,7 +166,7 @@ fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
          at 120s expect node1 quorate
          at 120s expect node2 quorate
          at 120s expect db running
-         at 120s expect web running",
+         at 120s expect 0 fences",
     );
     assert!(wrong.is_empty(), "{wrong:?}");
 }
