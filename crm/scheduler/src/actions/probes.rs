@@ -14,7 +14,10 @@ impl Scheduled {
         let candidates = self.probe_candidates();
         for node in self.node_order.clone() {
             if !self[node].online {
-                if self.is_failed_remote(node) {
+                // Nothing has been started there since its fence, and another one would only interrupt a boot.
+                let n = &self[node];
+                let is_fenced = self.config.under_way && n.remote_fenced && !n.connected;
+                if self.is_failed_remote(node) && !is_fenced {
                     self.fence_node(node, "the connection is unrecoverable", false);
                 }
                 continue;

@@ -15,7 +15,8 @@ pub struct PlanFlags {
     /// out: a stop or demotion that is no longer wanted is undone afterwards, and actions that depend
     /// on a promotion wait for it. A remote node is connected to another member only once the former
     /// one is fenced, which could still start something there, and nothing but connections is migrated
-    /// to or from remote nodes. One that has lost its connection does not go on shutting down. Without
+    /// to or from remote nodes. One that has lost its connection does not go on shutting down, and
+    /// is fenced only once, even if nobody can connect to it afterwards. Without
     /// quorum, no node is unfenced. No instance is promoted before all connected nodes have been asked
     /// whether they have one that is.
     pub under_way: bool,
