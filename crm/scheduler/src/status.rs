@@ -118,6 +118,9 @@ pub(crate) struct Status {
     /// Anonymous instances by their ids in nodes' histories.
     by_history_id: FxHashMap<Str, Vec<RscIx>>,
     pub(crate) actions: Known<Vec<Action>>,
+    /// The name and interval of each action once more. Unlike the actions, these fit into the processor's
+    /// cache, and searches reject most actions by them.
+    action_keys: Vec<(Sym, u32)>,
     /// How often an action was added or may have been changed.
     pub(crate) action_changes: u64,
     singletons: FxHashMap<Sym, ActionIx>,
@@ -154,6 +157,7 @@ impl Status {
             by_id: FxHashMap::default(),
             by_history_id: FxHashMap::default(),
             actions: Known(Vec::new()),
+            action_keys: Vec::new(),
             action_changes: 0,
             singletons: FxHashMap::default(),
             by_history: OnceLock::new(),

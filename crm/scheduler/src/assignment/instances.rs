@@ -17,7 +17,7 @@ impl Assigned {
             && self.available(node)
             && self
                 .top_allowed(instance, node)
-                .is_some_and(|s| s.score >= 0 && s.count < max_per_node)
+                .is_some_and(|s| s.score >= 0 && s.has_fewer_than(max_per_node))
     }
 
     fn ban_unavailable(&mut self, instance: RscIx, max_per_node: i32) {
@@ -117,7 +117,7 @@ impl Assigned {
 
     fn count_on_parent(&mut self, instance: RscIx, node: Option<NodeIx>) {
         if let Some(slot) = node.and_then(|n| self.top_allowed_mut(instance, n)) {
-            slot.count += 1;
+            slot.count = slot.count.saturating_add(1);
         }
     }
 
@@ -193,7 +193,7 @@ impl Assigned {
         if !self.available_at(node, self[node].base.score) {
             return None;
         }
-        let full = self.top_allowed(instance, node).is_some_and(|s| s.count >= optimal);
+        let full = self.top_allowed(instance, node).is_some_and(|s| !s.has_fewer_than(optimal));
         (!full).then_some(node)
     }
 

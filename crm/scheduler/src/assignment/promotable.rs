@@ -223,7 +223,7 @@ impl Assigned {
         }
         let clone = self.outermost(rsc);
         let slot = self[clone].allowed.get(node)?;
-        if slot.count >= self[clone].clone.promoted_node_max && managed {
+        if !slot.has_fewer_than(self[clone].clone.promoted_node_max) && managed {
             return None;
         }
         Some(node)
@@ -246,7 +246,7 @@ impl Assigned {
             return;
         };
         if let Some(slot) = self[clone].allowed.get_mut(node) {
-            slot.count += 1;
+            slot.count = slot.count.saturating_add(1);
         }
         self.next_promoted(instance);
         *promoted += 1;

@@ -20,8 +20,15 @@ pub(crate) struct Slot {
     pub(crate) present: bool,
     pub(crate) probe: Probe,
     pub(crate) score: i32,
-    /// Number of instances assigned to it.
-    pub(crate) count: i32,
+    /// Number of instances assigned to it. With 16 bits a slot has 8 bytes, and there are millions.
+    pub(crate) count: u16,
+}
+
+impl Slot {
+    /// Whether the node has fewer instances than this. It takes no more of a clone than can be counted.
+    pub(crate) fn has_fewer_than(&self, instances: i32) -> bool {
+        self.count < u16::MAX && i32::from(self.count) < instances
+    }
 }
 
 /// One row, indexed by node.

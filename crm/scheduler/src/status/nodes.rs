@@ -119,7 +119,9 @@ impl Status {
     }
 
     pub(crate) fn find_node(&self, name: &str) -> Option<NodeIx> {
-        self.by_node_name.get(&name.to_ascii_lowercase()).copied()
+        // Most names are in lower case already.
+        let found = self.by_node_name.get(name);
+        found.or_else(|| self.by_node_name.get(&name.to_ascii_lowercase())).copied()
     }
 
     pub(crate) fn find_node_any(&self, id: Option<&str>, name: Option<&str>) -> Option<NodeIx> {

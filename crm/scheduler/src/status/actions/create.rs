@@ -139,6 +139,7 @@ impl Status {
         }
         let ix = ActionIx(self.actions.len() as u32);
         self.action_changes += 1;
+        self.action_keys.push((name, interval));
         self.actions.edit().push(Action {
             rsc,
             node,

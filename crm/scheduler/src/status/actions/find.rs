@@ -22,10 +22,10 @@ impl Status {
         let mut found = Actions::new();
         for at in 0..self[rsc].actions.len() {
             let ix = self[rsc].actions[at];
-            let a = &mut self[ix];
-            if a.name != name || a.interval != interval {
+            if !self.has_key(ix, name, interval) {
                 continue;
             }
+            let a = &mut self[ix];
             match (node, a.node) {
                 (None, _) => found.push(ix),
                 (Some(_), None) => {
@@ -52,10 +52,7 @@ impl Status {
         interval: u32,
         node: NodeIx,
     ) -> Actions {
-        let fits = |a: &ActionIx| {
-            let a = &self[*a];
-            a.name == name && a.interval == interval && a.node == Some(node)
-        };
+        let fits = |a: &ActionIx| self.has_key(*a, name, interval) && self[*a].node == Some(node);
         self[rsc].actions.iter().copied().filter(fits).collect()
     }
 
@@ -80,10 +77,13 @@ impl Status {
         interval: u32,
         node: Option<NodeIx>,
     ) -> Option<ActionIx> {
-        self[rsc].actions.iter().rev().copied().find(|a| {
-            let a = &self[*a];
-            a.name == name && a.interval == interval && (node.is_none() || a.node == node)
-        })
+        let mut newest_first = self[rsc].actions.iter().rev().copied();
+        newest_first
+            .find(|a| self.has_key(*a, name, interval) && (node.is_none() || self[*a].node == node))
+    }
+
+    fn has_key(&self, action: ActionIx, name: Sym, interval: u32) -> bool {
+        self.action_keys[action.0 as usize] == (name, interval)
     }
 
     /// The key of an action in the graph, the history and the logs: `RESOURCE_OPERATION_INTERVAL`.
