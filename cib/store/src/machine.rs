@@ -289,7 +289,7 @@ pub struct Store {
     /// What has to be written next.
     unsaved: Unsaved,
     /// During a stream of changes: until when the disk rests after the last write.
-    rest_until: Instant,
+    rest_until: Option<Instant>,
     /// Until when a write waits for more changes.
     write_after: Option<Instant>,
     /// `None` if `cib.xml` is up to date.
@@ -336,7 +336,7 @@ impl Store {
             local_durable: (term, version),
             persisting: None,
             unsaved: Unsaved::default(),
-            rest_until: Instant(0),
+            rest_until: None,
             write_after: None,
             journal: None,
             now: Instant(0),
@@ -649,7 +649,7 @@ impl Store {
             None => {}
         }
         if stored {
-            self.persist();
+            self.persist_soon();
         }
         self.told_down(&told_down);
         if !self.settled {

@@ -362,8 +362,13 @@ fn a_stream_of_changes_shares_writes_and_a_single_one_does_not_wait() {
         }
         assert_eq!((c.host(1).writing.len(), c.now - began), (1, ms(next)));
     }
+    c.finish_disk(1);
+    assert_eq!([change(&mut c), change(&mut c)], [0, 0], "the first one does not go ahead");
+    assert!(c.wait());
+    c.finish_disk(1);
+    assert!(c.host(1).writing.is_empty(), "one write had both");
     c.deliver_all();
-    assert_eq!(c.acknowledged.len(), 14);
+    assert_eq!(c.acknowledged.len(), 16);
 }
 
 #[test]

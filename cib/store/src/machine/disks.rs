@@ -155,8 +155,8 @@ impl Store {
         if on_disk && !whole {
             return;
         }
-        if self.now < self.rest_until && !whole {
-            self.write_after = Some(self.rest_until);
+        if self.rest_until.is_some_and(|until| self.now < until) && !whole {
+            self.write_after = self.rest_until;
             return;
         }
         let unsaved = std::mem::replace(&mut self.unsaved, Unsaved::nothing());
@@ -180,6 +180,15 @@ impl Store {
         self.emit(Effect::Persist { save, version });
     }
 
+    /// As [`Store::persist`]. During a stream of changes the write waits at least for the next timeout, which is
+    /// due: whatever else the driver has received comes along.
+    pub(super) fn persist_soon(&mut self) {
+        match self.rest_until.filter(|_| self.persisting.is_none()) {
+            Some(until) => self.write_after = Some(until.max(self.now)),
+            None => self.persist(),
+        }
+    }
+
     /// The changes for the journal, the last of which tells the present term.
     fn with_term(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         let is_now =
@@ -199,10 +208,9 @@ impl Store {
             return;
         };
         self.local_durable = written.what;
-        if written.changes >= STREAM {
-            let took = self.now - written.began;
-            self.rest_until = (self.now + took).min(written.began + WRITE_INTERVAL);
-        }
+        let took = self.now - written.began;
+        let rest_until = (self.now + took).min(written.began + WRITE_INTERVAL);
+        self.rest_until = (written.changes >= STREAM).then_some(rest_until);
         self.tell_durable();
         self.persist();
     }
