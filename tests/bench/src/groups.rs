@@ -177,7 +177,7 @@ fn measure(
                 };
                 cluster.spawn(node, &["sh", "-c", &format!("GROUP={group} {program} {words}")])?;
             }
-            let text = exec(&nodes[0], &group, &format!("{verb} {members} {size} 25 20"))?;
+            let text = exec(&nodes[0], &group, &format!("{verb} {members} {size} 21 50"))?;
             let middle = text.split_whitespace().nth(1).context("a time")?.parse()?;
             figures.push((format!("{size} bytes, idle: µs until {until}"), true, middle));
         }
