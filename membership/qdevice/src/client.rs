@@ -23,7 +23,7 @@ use crate::wire::{
 /// Pause before the next attempt to connect.
 const RETRY: Duration = Duration::from_secs(1);
 /// How long after the previous node a node connects if all of them have a reason to. Debian's
-/// `corosync-qnetd` has been seen to crash when two nodes connected within 5 ms.
+/// `corosync-qnetd` may crash if a node connects or disconnects during the handshake of another one.
 const GAP: Duration = Duration::from_millis(100);
 /// Signs of life requested for each heartbeat interval, so that one may be late.
 const ECHOES: u32 = 4;
@@ -587,7 +587,8 @@ impl Client {
             self.effects.push_back(Effect::Close);
         }
         self.down(now);
-        self.link = Link::Down(now + self.turn());
+        // The other nodes are closing their connections as well, which the first one must not meet.
+        self.link = Link::Down(now + GAP + self.turn());
         self.trouble = None;
         self.heuristics = Heuristics::Undefined;
         self.check_for_members = false;

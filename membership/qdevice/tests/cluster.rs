@@ -531,6 +531,7 @@ fn nodes_connect_one_after_the_other() {
         assert_eq!(times.len(), 3, "{why}");
         let apart = times.windows(2).all(|two| two[1] - two[0] > Duration::from_millis(50));
         assert!(apart, "{why}: {times:?}");
+        times[0]
     };
     connect(&mut world, "the first ring");
 
@@ -545,5 +546,7 @@ fn nodes_connect_one_after_the_other() {
         node.client.handle(now, client::Input::Replaced(Box::new(settings)));
         world.drain(id);
     }
-    connect(&mut world, "other settings");
+    let closed = world.now;
+    let first = connect(&mut world, "other settings");
+    assert!(first - closed > Duration::from_millis(50), "all have hung up by then");
 }
