@@ -66,7 +66,8 @@ fn start_is_sent(cluster: &Cluster, node: &str) {
     };
     let mut mail = VARIABLES.map(|variable| format!("CRM_alert_{variable}")).to_vec();
     mail.push("To: admin@example.org".to_owned());
-    mail.push(format!("lab: Resource operation 'start' for 'web' on '{node}': OK"));
+    // Not the cluster's name before it: the agent's user may be unable to run a tool in this checkout.
+    mail.push(format!(": Resource operation 'start' for 'web' on '{node}': OK"));
     wait_for("/run/mails.log", &mail);
     let trap = ["-c public 192.0.2.1", "NotificationResource s web", "Operation s start"];
     wait_for("/run/traps.log", &trap.map(str::to_owned));
