@@ -64,7 +64,7 @@ fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, ToolError> {
     }
 }
 
-/// `None` if what comes back is no response.
+/// `None` if the reply is not a valid response.
 fn exchange(mut stream: &UnixStream, words: &[u8]) -> io::Result<Option<Response>> {
     stream.set_read_timeout(Some(ANSWER_MAX))?;
     // A refusal is there to be read even if the daemon has hung up already.

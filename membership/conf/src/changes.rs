@@ -97,7 +97,7 @@ impl Config {
     }
 
     /// The settings of this host that differ in `new`, and that a daemon only uses when it starts. They do
-    /// not concern the other nodes, so they are no reason to refuse the rest.
+    /// not concern the other nodes, so the rest of the reload goes ahead.
     pub fn changes_for_restart(&self, new: &Config) -> Vec<&'static str> {
         let all = [
             ("system.sched_rr", self.sched_rr != new.sched_rr),

@@ -49,7 +49,7 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     }
     assert_eq!(cluster.owners(&watch), [owner.as_str()]);
 
-    // With evidence, nobody waits. The node stays away, so that all verbs tell of it.
+    // With evidence, nobody waits. The node stays away, so that every verb reports it.
     cluster.must(&other, "property set stonith-action=off");
     cluster.settle();
     cluster.power_off(&owner).unwrap();

@@ -416,7 +416,7 @@ fn crm_reads_the_history() {
     peers.cluster.power_off(&lost).unwrap();
     peers.cluster.wait_formed();
     peers.cluster.settle();
-    // `pcs` tells of that as well.
+    // `pcs` shows that as well.
     peers.says("pcs status --full", &format!("reboot of {lost} successful"));
     keep_log(&peers.cluster, &dc);
     let report = ["sh", "-c", "crm report -S /run/report2"];

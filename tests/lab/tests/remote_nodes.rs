@@ -35,7 +35,7 @@ make="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes 
 $make -subj /CN=authority -keyout ca.key -out ca.pem
 $make -subj /CN=node -CA ca.pem -CAkey ca.key -keyout node.key -out node.pem"#;
 
-/// Listens on six ports from 4001 on, and is no proper remote node on any of them. Its TLS is that of OpenSSL, with
+/// Listens on six ports from 4001 on, and misbehaves in a different way on each. It uses OpenSSL for TLS, with
 /// the certificates in the folder that is its argument. It notes each connection.
 const IMPOSTOR: &str = r#"
 import socket, ssl, struct, sys, threading
