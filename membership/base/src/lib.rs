@@ -116,7 +116,7 @@ pub struct View {
     #[serde(default)]
     pub exclusive: bool,
     /// Whether no other partition is quorate while this one is: because it is exclusive, or because
-    /// it has the votes of the quorum device or of nodes that only vote.
+    /// it has the votes of nodes that only vote, or of a quorum device that are given up in time.
     #[serde(default)]
     pub sole: bool,
     /// The transitional members: those that moved to this view together with the local node from

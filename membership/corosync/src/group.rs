@@ -153,8 +153,8 @@ pub struct Group {
     me: Process,
     versions: Versions,
     votes: Votequorum,
-    /// See [`Rules::has_arbiter`].
-    has_arbiter: bool,
+    /// See [`quorum_is_sole`].
+    quorum_is_sole: bool,
     /// The ring and the members now, without those that were excluded.
     now: Change,
     excluded: BTreeSet<Process>,
@@ -192,7 +192,7 @@ impl Group {
         Group {
             me,
             versions,
-            has_arbiter: rules.has_arbiter(),
+            quorum_is_sole: quorum_is_sole(&rules),
             votes: Votequorum::new(rules),
             now: Change::default(),
             excluded: BTreeSet::new(),
@@ -235,7 +235,7 @@ impl Group {
 
     /// Other votes are configured.
     pub fn configure(&mut self, rules: Rules) {
-        self.has_arbiter = rules.has_arbiter();
+        self.quorum_is_sole = quorum_is_sole(&rules);
         self.votes = Votequorum::new(rules);
     }
 
@@ -453,7 +453,7 @@ impl Group {
             id: self.now.ring.seq.max(last + 1),
             quorate,
             exclusive,
-            sole: exclusive || (quorate && self.has_arbiter),
+            sole: exclusive || (quorate && self.quorum_is_sole),
             transitional_members: nodes(&transitional),
             members,
             met,
@@ -496,7 +496,7 @@ impl Group {
             self.announce(View {
                 id: self.view.id + 1,
                 quorate,
-                sole: exclusive || (quorate && self.has_arbiter),
+                sole: exclusive || (quorate && self.quorum_is_sole),
                 transitional_members: members,
                 met: Vec::new(),
                 ..self.view.clone()
@@ -571,6 +571,14 @@ impl Group {
             self.under_way.push_back((bytes, safe));
         }
     }
+}
+
+/// Whether Corosync's quorum proves that no other partition has it, where the daemons have no majority. It
+/// does if the other votes are those of nodes that only vote, as each of them is in one ring. It does not with
+/// a quorum device: `corosync-qdevice` may keep a vote that the witness has given to others, for ever with
+/// `lms` and `wait_for_all`.
+fn quorum_is_sole(rules: &Rules) -> bool {
+    rules.enabled && !rules.votes_only.is_empty() && rules.device.is_none()
 }
 
 /// The nodes of these processes, ascending.

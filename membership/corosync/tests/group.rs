@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use membership_base::{Guarantee, Instant, NodeId, PROTOCOL, Rng, Versions, View};
 use membership_corosync::group::{Effect, Group, Input, Process, Ring};
-use membership_quorum::Rules;
+use membership_quorum::{Device, Rules};
 
 /// The nodes of the cluster.
 const NODES: u32 = 5;
@@ -366,4 +366,56 @@ fn a_member_with_other_versions_stays_out() {
     for member in world.members.values() {
         assert_eq!(member.told.last().map(|(view, _)| view.members.len()), Some(4));
     }
+}
+
+/// The daemons of these nodes are a group, and Corosync gives them quorum, takes it, and gives it again.
+/// Returns whether each of the three views is `sole`.
+fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
+    let (now, ring) = (Instant::default(), Ring { node: 1, seq: 4 });
+    let process = |node: &u32| Process { node: NodeId(*node), pid: 1 };
+    let members: BTreeSet<Process> = nodes.iter().map(process).collect();
+    let mut group = Group::new(now, process(&nodes[0]), PROTOCOL, rules.clone());
+    let joined = Input::Members { members: members.clone(), left: Vec::new() };
+    let mut inputs = VecDeque::from([Input::Ring(ring), joined]);
+    inputs.extend([true, false, true].map(|quorate| Input::Quorum { ring, quorate }));
+    let mut sole = Vec::new();
+    while let Some(input) = inputs.pop_front() {
+        group.handle(now, input);
+        while let Some(effect) = group.poll_effect() {
+            match effect {
+                // All members say the same.
+                Effect::Send(bytes) => {
+                    let said =
+                        |from: &Process| Input::Message { from: *from, bytes: bytes.clone() };
+                    inputs.extend(members.iter().map(said));
+                }
+                Effect::View(view) => sole.push(view.sole),
+                _ => {}
+            }
+        }
+    }
+    sole
+}
+
+/// A node that is cut off may keep its vote, and then feeds its watchdog.
+#[test]
+fn the_vote_of_corosync_qdevice_does_not_prove_that_nobody_else_has_quorum() {
+    let with = |votes: u32| Rules {
+        expected_votes: NODES + votes,
+        device: Some(Device { votes, timeout: Duration::ZERO, settings: 0, may_linger: false }),
+        ..rules(NodeId(1))
+    };
+    let (ffsplit, lms) = (with(1), with(NODES - 1));
+    assert_eq!(sole(&lms, &[1, 2, 3, 4]), [false; 3], "node 5 has quorum with the vote");
+    assert_eq!(sole(&ffsplit, &[1, 2, 3]), [false; 3]);
+    assert_eq!(sole(&ffsplit, &[1, 2, 3, 4]), [true; 3], "they do not need the vote");
+    let with_voter = Rules { votes_only: [NodeId(5)].into(), ..lms };
+    assert_eq!(sole(&with_voter, &[1, 2]), [false; 3]);
+}
+
+#[test]
+fn quorum_by_a_node_that_only_votes_proves_that_nobody_else_has_it() {
+    let with_voter = Rules { votes_only: [NodeId(5)].into(), ..rules(NodeId(1)) };
+    assert_eq!(sole(&with_voter, &[1, 2]), [true, false, true]);
+    assert_eq!(sole(&rules(NodeId(1)), &[1, 2]), [false; 3], "an operator has given it");
 }

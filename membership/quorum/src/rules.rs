@@ -59,7 +59,7 @@ impl Rules {
 
     /// Whether somebody votes who does not know what the cluster has done: a quorum device, or nodes that
     /// only vote. Their votes can be in one partition after the other.
-    pub fn has_arbiter(&self) -> bool {
+    pub(crate) fn has_arbiter(&self) -> bool {
         self.device.is_some() || !self.votes_only.is_empty()
     }
 

@@ -155,7 +155,8 @@ impl Node {
             let result = if !view.quorate || !view.sole {
                 Err(format!(
                     "node {name} may have quorum as well, so its watchdog need not restart it: add \
-                     a witness or a third node"
+                     a fence device, more nodes, or a witness to which Systole connects in place of \
+                     corosync-qdevice"
                 ))
             } else if fate == Some(Fate::Over) {
                 Ok(String::new())
