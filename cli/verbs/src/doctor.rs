@@ -61,8 +61,10 @@ struct Facts {
     others: Vec<String>,
     /// Whether Systole uses the Corosync that runs here.
     on_corosync: bool,
-    /// Whether the daemon leaves the witness to `corosync-qdevice`.
+    /// Whether the witness is left to `corosync-qdevice`.
     has_external_device: bool,
+    /// Whether watchdogs are the only fence devices.
+    has_only_watchdogs: bool,
     /// Whether firewalld lets the other nodes in.
     let_in: Option<bool>,
     watchdog: Option<Watchdog>,
@@ -202,6 +204,16 @@ fn examine(facts: &Facts) -> Vec<Finding> {
             );
         }
     }
+    if facts.has_external_device && facts.has_only_watchdogs {
+        add(
+            Severity::Warning,
+            "only watchdogs fence, and they do not for a partition that needs the vote of \
+             corosync-qdevice: the lost node may have it too, so its resources are not recovered"
+                .to_owned(),
+            "add a fence device, or let Systole connect to the witness: on its own ring, and without \
+             'external: yes' in corosync.conf",
+        );
+    }
     for (disk, paths) in &facts.disks {
         if let Some((what, remedy)) = disk_paths(disk, *paths, facts.has_multipathd) {
             add(Severity::Warning, what, remedy);
@@ -339,6 +351,15 @@ mod tests {
         let running = || Facts { others: vec!["corosync-qdevice".to_owned()], ..fine() };
         assert!(only(running()).1.contains("corosync-qdevice is running"));
         assert_eq!(examine(&Facts { has_external_device: true, ..running() }), []);
+    }
+
+    #[test]
+    fn watchdogs_are_not_enough_with_corosync_qdevice() {
+        let by_watchdogs = || Facts { has_only_watchdogs: true, ..fine() };
+        assert_eq!(examine(&by_watchdogs()), []);
+        let (severity, what) = only(Facts { has_external_device: true, ..by_watchdogs() });
+        assert_eq!(severity, Severity::Warning);
+        assert!(what.starts_with("only watchdogs fence"), "{what}");
     }
 
     #[test]

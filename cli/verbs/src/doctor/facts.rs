@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::{Model, ResourceDef};
+use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
 use cli_operator::advice;
 use cli_tools::agents::Agent;
@@ -86,7 +86,8 @@ fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<Str
     if facts.watchdog.is_none() && !facts.on_corosync {
         facts.watchdog = config.watchdog.device.as_deref().and_then(look_at);
     }
-    facts.has_external_device = config.quorum.device.as_ref().is_some_and(|d| d.is_external);
+    let device = config.quorum.device.as_ref();
+    facts.has_external_device = device.is_some_and(|d| d.is_external || facts.on_corosync);
     let is_free = !facts.has_daemon && facts.others.is_empty();
     match (probes.local)(config) {
         Ok(node) => {
@@ -138,6 +139,8 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     facts.disks.extend(separate_paths(Path::new(SYS), disks));
     let by_mpath = devices.values().any(|device| device.agent == "fence_mpath");
     facts.lacks_key = by_mpath && !has_key(Path::new("/etc"));
+    facts.has_only_watchdogs =
+        !devices.is_empty() && devices.values().all(|device| device.agent == WATCHDOG_AGENT);
     let model = Model::from_doc(&Arc::new(cib), now);
     // A node does not fence itself, and often cannot reach its own BMC.
     let uses = |device: &&Device| {
