@@ -157,7 +157,8 @@ fn of_two_nodes_with_the_vote_only_the_one_that_has_fenced_the_other_acknowledge
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// Both feed their watchdogs.
+/// Both feed their watchdogs, so everything stays where it is. Only `web` stops: node2 plans to recover `db`,
+/// which `web` depends on. That stop needs no fence, but the starts after it do.
 #[test]
 fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
     let wrong = wrong(
@@ -165,8 +166,12 @@ fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
         "with watchdogs
          at 120s expect node1 quorate
          at 120s expect node2 quorate
-         at 120s expect db running
-         at 120s expect 0 fences",
+         at 120s expect said node node1 may have quorum as well, so its watchdog need not restart it
+         at 120s expect said node node2 may have quorum as well, so its watchdog need not restart it
+         at 120s expect vip on node1
+         at 120s expect db on node1
+         at 120s expect temp on node2
+         at 120s expect web stopped",
     );
     assert!(wrong.is_empty(), "{wrong:?}");
 }
