@@ -448,7 +448,8 @@ pub enum Effect {
     /// Leave the ring: the first step after a failure with which the node cannot go on. Its
     /// resources are stopped next, and [`Exit::Failed`] follows.
     LeaveRing,
-    /// Tell the vote counter that this node has the CIB and the secrets of the members of this view.
+    /// Tell the vote counter that this node has the CIB and the secrets of the members of this view,
+    /// and that no lost node can have others acknowledged.
     Synced {
         /// The id of the view.
         view: u64,

@@ -92,6 +92,8 @@ pub struct Node {
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     config_seen: bool,
+    /// This node is in sync with the view, and has yet to say so: see [`Node::tell_synced`].
+    sync_untold: bool,
     /// See [`cib_model::Fencing::has_rules`].
     devices_have_rules: bool,
     /// When the configuration is passed to the machines again, as a rule in it may begin or cease to hold.
@@ -161,6 +163,7 @@ impl Node {
             own_sent: 0,
             plan_wanted: None,
             config_seen: false,
+            sync_untold: false,
             devices_have_rules: false,
             configured_until: None,
             unsupported: Vec::new(),
@@ -344,6 +347,16 @@ impl Node {
         self.store.is_contested(i64::try_from(self.wall_ms(now) / 1000).unwrap_or(0))
     }
 
+    /// Tells the vote counter that this node is in sync, after which it may go on without the other members.
+    /// That has to wait while lost nodes may have quorum as well. They may have fenced this node, and do not
+    /// know that it is back: once they have fenced the other members too, they acknowledge changes.
+    fn tell_synced(&mut self, now: Instant) {
+        if self.sync_untold && !self.is_contested(now) {
+            self.sync_untold = false;
+            self.effects.push_back(Effect::Synced { view: self.view.id });
+        }
+    }
+
     /// Nodes that may still run resources although they are not members: lost, and neither fenced
     /// nor confirmed to be down. Without fencing nobody can tell, and there are none.
     pub fn lost(&self, now: Instant) -> BTreeSet<NodeId> {
@@ -461,6 +474,7 @@ impl Node {
         let members = self.members(&view);
         let quorate = view.quorate;
         let before = std::mem::replace(&mut self.view, view.clone());
+        self.sync_untold = false;
         self.secrets_view_changed();
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
@@ -516,6 +530,8 @@ impl Node {
             _ if self.voters.contains(sender) => {}
             Ok(Message::Cib(message)) => {
                 self.store.handle(now, cib_store::Input::Delivered { sender, message });
+                // It may have recorded the last of the lost nodes as down.
+                self.tell_synced(now);
             }
             Ok(Message::Attributes(message)) => {
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));

@@ -123,6 +123,28 @@ fn a_node_that_starts_with_nobody_but_one_that_only_votes_waits_for_the_others()
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
+/// node2 restarts while node4 cannot be fenced. In the end it is the only one that has been running.
+#[test]
+fn a_node_that_has_restarted_can_use_the_vote_once_the_other_half_is_fenced() {
+    let wrong = wrong(
+        "nodes 4\nwitness\n",
+        "at 0s node3 does not reach the witness
+         at 0s node4 does not reach the witness
+         at 0s node4 fence device fails
+         at 5s partition node1 node2 | node3 node4
+         at 15s power off node2
+         at 18s power on node2
+         at 30s expect node2 quorate
+         at 30s node4 fence device works
+         at 55s expect db running
+         at 55s power off node1
+         at 58s power on node1
+         at 80s expect node1 quorate
+         at 80s expect db running",
+    );
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
 /// Both nodes get the vote of the witness, and neither can fence the other one.
 const BOTH_HAVE_THE_VOTE: &str = "nodes 2
     witness

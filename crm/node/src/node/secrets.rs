@@ -229,7 +229,8 @@ impl Node {
     }
 
     fn synced(&mut self, now: Instant, seen: Vec<Seen>) {
-        self.effects.push_back(Effect::Synced { view: self.view.id });
+        self.sync_untold = true;
+        self.tell_synced(now);
         self.controller.handle(now, crm_controller::Input::Synced { seen });
     }
 
