@@ -149,6 +149,16 @@ impl Field {
         }
     }
 
+    /// Waits until Pacemaker has nothing left to do. The CIB does not show a fence that is under way, nor an
+    /// action that has only just been ordered, so its DC is asked as well.
+    #[track_caller]
+    fn settle(&self) {
+        let look = "crm_resource --wait && crmadmin -S node1 && crmadmin -S node2";
+        self.cluster.wait("Pacemaker is idle", || {
+            self.cluster.in_pacemaker("node1", look).is_ok_and(|seen| seen.contains("S_IDLE"))
+        });
+    }
+
     /// The hosts on which `app` runs.
     fn homes(&self) -> Vec<&str> {
         let runs = |host: &&str| self.cluster.sh(host, "test -e /run/active.app").is_ok();
@@ -200,10 +210,19 @@ impl Field {
         self.cluster.signal(REMOTE, "systole remote", Signal::SIGKILL).unwrap();
         self.cluster.wait("it is fenced", || self.cluster.fenced(since).contains(REMOTE));
         self.wait_near("its resource runs elsewhere");
+        // The resource may have started before these attempts. After the last one, the node may be fenced again.
+        self.settle();
         self.cluster.wait("it boots", || self.cluster.is_on(REMOTE).unwrap());
-        limit_start("110s");
         self.start_remote("");
+        // The failures are cleared node by node, which must not erase the record of a new connection.
+        let set_role = |role: &str| {
+            self.pacemaker(&format!("crm_resource -r {REMOTE} --meta -p target-role -v {role}"));
+        };
+        set_role("Stopped");
+        limit_start("110s");
         self.pacemaker(&format!("crm_resource --cleanup -r {REMOTE}"));
+        self.settle();
+        set_role("Started");
         self.wait_far("the remote node is back");
     }
 
@@ -275,9 +294,8 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     assert!(field.ledger().ends_with("start stop "), "{}", field.ledger());
     let is_locked = || field.homes().is_empty();
     field.cluster.stays(Duration::from_secs(3), "the resource is started nowhere", is_locked);
-    // It comes back as the first process of a container.
+    // It comes back as the first process of a container, while Pacemaker is still trying to connect.
     field.start_remote("unshare --pid --fork --mount-proc");
-    field.pacemaker(&format!("crm_resource --refresh -r {REMOTE} && crm_resource --wait"));
     field.wait_on("app", REMOTE);
     assert!(field.ledger().ends_with("stop start "), "{}", field.ledger());
     // Nobody else is there to look after processes that lose their parents.
