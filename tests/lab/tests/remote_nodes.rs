@@ -261,10 +261,8 @@ fn certificates_take_the_place_of_the_key() {
     site.connect("8s");
     site.wait_told(3121, "certificate");
     site.cluster.signal(CLIENT, "systole remote", Signal::SIGKILL).unwrap();
-    site.cluster.wait("the remote daemon has ended", || {
-        let all = site.cluster.processes(CLIENT).unwrap();
-        !all.iter().any(|(_, line)| line.contains("systole remote"))
-    });
+    // A process that is killed loses its name before its lock.
+    site.cluster.sh(CLIENT, "flock /run/systole/systole.lock true").unwrap();
     start("ours");
     site.cluster.sh("node1", &format!("crm_resource --cleanup -r {CLIENT}")).unwrap();
     site.wait_connected();
