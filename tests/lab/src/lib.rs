@@ -322,15 +322,24 @@ impl Lab {
         began.elapsed()
     }
 
+    fn console(&self, host: &str) -> String {
+        let path = self.folder(host).map(|folder| folder.join("console.log"));
+        let console = path.map(|path| std::fs::read(path).unwrap_or_default());
+        String::from_utf8_lossy(&console.unwrap_or_default()).into_owned()
+    }
+
+    /// Everything on the consoles of the cluster's hosts, for a test that looks for a line.
+    pub fn whole_consoles(&self) -> String {
+        self.nodes.iter().map(|name| self.console(name)).collect()
+    }
+
     /// The last lines of each host's console.
     pub fn consoles(&self) -> String {
         const LINES: usize = 40;
         let mut text = String::new();
         for name in &self.nodes {
             text.push_str(&format!("---- console of {name}\n"));
-            let path = self.folder(name).map(|folder| folder.join("console.log"));
-            let console = path.map(|path| std::fs::read(path).unwrap_or_default());
-            let console = String::from_utf8_lossy(&console.unwrap_or_default()).into_owned();
+            let console = self.console(name);
             let lines: Vec<&str> = console.lines().collect();
             for line in &lines[lines.len().saturating_sub(LINES)..] {
                 text.push_str(line);

@@ -60,7 +60,7 @@ fn a_node_that_learns_of_its_own_fence_stops_its_resources_and_leaves() {
     assert!(has(&home).is_err(), "the address is stopped");
     let elsewhere = || cluster.nodes().iter().any(|node| *node != home && has(node).is_ok());
     cluster.wait("the address is on another node", elsewhere);
-    let said = cluster.consoles();
+    let said = cluster.whole_consoles();
     for part in [
         "yet it still runs: leaving the cluster at once, and stopping what runs here",
         "stuck could not be stopped and may still run here",

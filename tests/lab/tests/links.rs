@@ -68,7 +68,7 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     cluster.wait("the loss is reported", || told("link 0 has failed"));
     cluster.must("node1", "property set stonith-timeout=61s");
     assert_eq!(ring(&cluster), before, "nobody was left out");
-    let logs = cluster.consoles();
+    let logs = cluster.whole_consoles();
     assert!(logs.contains("has failed; link 1 carries everything"), "{logs}");
 
     repair(&cluster);

@@ -131,7 +131,7 @@ fn a_typo_in_the_cib_and_a_missing_agent() {
     cluster.must(&seen_from, "property set cluster-recheck-interval=7min");
     cluster.power_on(&other).unwrap();
     cluster.wait_formed();
-    let console = cluster.consoles();
+    let console = cluster.whole_consoles();
     assert!(console.contains("cib.xml is damaged"), "{console}");
     assert!(console.contains("/var/lib/pacemaker/cib/cib.xml.damaged-1"), "{console}");
     let kept = std::fs::read_to_string(path.with_file_name("cib.xml.damaged-1")).unwrap();
@@ -223,7 +223,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
         member.unwrap()["member"] == false && cluster.owner(&watch).as_ref() == Some(&new)
     };
     cluster.stays(Duration::from_secs(2), "node3 stays away", lost);
-    let console = cluster.consoles();
+    let console = cluster.whole_consoles();
     assert!(console.contains("No space left"), "{console}");
     assert!(console.contains("/var/lib/pacemaker/cib"), "{console}");
     assert!(console.contains("keeps no more changes and leaves"), "{console}");

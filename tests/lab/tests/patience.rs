@@ -61,5 +61,5 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
         });
     }
     let logged = format!("nobody waits for {owner} any longer: {evidence}");
-    cluster.wait("the log says so", || cluster.consoles().contains(&logged));
+    cluster.wait("the log says so", || cluster.whole_consoles().contains(&logged));
 }

@@ -182,7 +182,7 @@ fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
     });
     cluster.signal(CLIENT, "corosync-qnetd", nix::sys::signal::Signal::SIGSTOP).unwrap();
     // It may have started alone.
-    let alone = || cluster.consoles().matches("members: node1 (without quorum)").count();
+    let alone = || cluster.whole_consoles().matches("members: node1 (without quorum)").count();
     let (since, before) = (Instant::now(), alone());
     cluster.power_off("node2").unwrap();
     cluster.wait("node1 goes on without the vote", || alone() > before);
@@ -328,7 +328,7 @@ fn corosync_qdevice_gives_its_vote_once_the_daemon_leaves_the_witness_to_it() {
     let refused = cluster.sh("node1", START).unwrap_err().to_string();
     assert!(refused.contains("CS_ERR_EXIST"), "{refused}");
     cluster.wait("the log says why", || {
-        cluster.consoles().contains("Stop and disable corosync-qdevice")
+        cluster.whole_consoles().contains("Stop and disable corosync-qdevice")
     });
 
     cluster.must("node1", "quorum device update external=yes votes=1");
