@@ -258,7 +258,9 @@ impl Site {
         });
         let logged =
             "grep -q 'another cluster has connected to it' /var/log/pacemaker/pacemaker.log";
-        cluster.wait("so does its log", || cluster.sh("node1", logged).is_ok());
+        cluster.wait("so does the log of the node that was connected", || {
+            cluster.nodes().iter().any(|node| cluster.sh(node, logged).is_ok())
+        });
         cluster.settle();
         // Their addresses with their ports, which are new for each connection.
         let clusters = "ss -tnH state established 'sport = :3121' | awk '{ print $NF }'";
