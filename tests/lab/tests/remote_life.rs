@@ -1,6 +1,7 @@
 //! How the cluster handles standby, maintenance, power loss and an orderly shutdown of a remote node, and
 //! one that another cluster uses as well. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
@@ -12,6 +13,8 @@ use crate::remote_of_pacemaker::{AGENTS, make_agent};
 const FAR: &str = "far";
 /// Starts the remote daemon there.
 const DAEMON: &str = "/etc/pacemaker/daemon";
+/// While the remote node has this file, it does not finish booting.
+const HOLD: &str = "/etc/pacemaker/hold";
 /// What the resource has while it runs.
 const STATE: &str = "/run/resource-agents/dummy-app.state";
 /// Notes the operations on resources, and which nodes come and go.
@@ -30,7 +33,10 @@ struct Site {
 
 impl Site {
     fn start(name: &str, daemon: &str) -> Site {
-        let boot = format!("sleep 1; [ $(hostname) = {FAR} ] || exec systole daemon; sh {DAEMON}");
+        let boot = format!(
+            "sleep 1; [ $(hostname) = {FAR} ] || exec systole daemon
+            while [ -e {HOLD} ]; do sleep 0.1; done; sh {DAEMON}"
+        );
         let lab = Lab::cluster(name, 2).command(["sh", "-c", &boot]).bmc(Bmc::IpmiSim);
         let lab = lab.outsider(FAR).content(DAEMON, daemon).persistent(AGENTS);
         let lab = lab.link(format!("{AGENTS}/ledger"), make_agent(name));
@@ -140,9 +146,13 @@ impl Site {
         cluster.settle();
         assert!(cluster.fenced(began).is_empty(), "all of that was in order");
 
+        // The resource moves back as soon as the node is there again.
+        let hold = cluster.disk(FAR, Path::new(HOLD)).unwrap();
+        std::fs::write(&hold, "").unwrap();
         let began = Instant::now();
         cluster.power_off(FAR).unwrap();
         self.wait_near("the remote node has lost its power");
+        std::fs::remove_file(hold).unwrap();
         assert!(cluster.fenced(began).contains(FAR) || cluster.fencing_of("node1", FAR).len() == 1);
         self.wait_far("it has booted");
     }
