@@ -130,7 +130,11 @@ fn units_are_started_watched_moved_and_stopped() {
     cluster.settle();
     cluster.must("node1", &format!("node standby {first}"));
     cluster.wait("it runs elsewhere", || {
-        let active = active_on(&cluster, "steady");
+        let mut active = active_on(&cluster, "steady");
+        // It may have moved while the nodes were asked one after the other.
+        if active.len() > 1 {
+            active = active_on(&cluster, "steady");
+        }
         assert!(active.len() <= 1, "{active:?}");
         active.iter().any(|node| *node != first)
     });
