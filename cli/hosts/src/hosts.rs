@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fence_agents_ipmi::{BmcConfig, BmcFault, BmcServer, Privilege, Secret, User};
+use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -239,8 +240,12 @@ impl Hosts {
         let mut count = 0;
         for (pid, line) in self.processes(name)? {
             if pid != init && line.contains(part) {
-                kill(Pid::from_raw(pid), signal).context(|| format!("signal process {pid}"))?;
-                count += 1;
+                let sent = kill(Pid::from_raw(pid), signal);
+                // It may have ended since it was listed.
+                if sent != Err(Errno::ESRCH) {
+                    sent.context(|| format!("signal process {pid}"))?;
+                    count += 1;
+                }
             }
         }
         Ok(count)
