@@ -25,6 +25,12 @@ script "$HA_SBIN_DIR/sendmail" 'cat >>/run/mails.log'
 script "$HA_SBIN_DIR/snmptrap" 'echo "$*" >>/run/traps.log'
 "#;
 
+/// The agent for mails asks a tool for the cluster's name. Its user may be unable to enter the folder of the build.
+const TOOL: &str = r#"touch /run/crm_attribute
+mount --bind "$(readlink -f "$HA_SBIN_DIR/systole")" /run/crm_attribute
+ln -sf /run/crm_attribute "$HA_SBIN_DIR/crm_attribute"
+"#;
+
 /// What an agent is told about an operation: Pacemaker Administration, "Writing an Alert Agent".
 const VARIABLES: [&str; 16] = [
     "kind=resource",
@@ -51,7 +57,8 @@ fn install(cluster: &Cluster, node: &str) {
     let script = format!(
         "set -e; for name in alert_file.sh alert_smtp.sh alert_snmp.sh; do \
          install -m 755 {samples}/$name.sample /run/$name; done; \
-         for name in alerts mails traps; do install -m 666 /dev/null /run/$name.log; done\n{OTHERS}"
+         for name in alerts mails traps; do install -m 666 /dev/null /run/$name.log; done\n{OTHERS}\
+         {TOOL}"
     );
     cluster.sh(node, &script).unwrap();
 }
@@ -66,8 +73,7 @@ fn start_is_sent(cluster: &Cluster, node: &str) {
     };
     let mut mail = VARIABLES.map(|variable| format!("CRM_alert_{variable}")).to_vec();
     mail.push("To: admin@example.org".to_owned());
-    // Not the cluster's name before it: the agent's user may be unable to run a tool in this checkout.
-    mail.push(format!(": Resource operation 'start' for 'web' on '{node}': OK"));
+    mail.push(format!("lab: Resource operation 'start' for 'web' on '{node}': OK"));
     wait_for("/run/mails.log", &mail);
     let trap = ["-c public 192.0.2.1", "NotificationResource s web", "Operation s start"];
     wait_for("/run/traps.log", &trap.map(str::to_owned));
