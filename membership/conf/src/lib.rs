@@ -12,7 +12,7 @@
 //!
 //! | key | default | meaning |
 //! |---|---|---|
-//! | `heartbeat_interval` | 50 | spacing of the heartbeats to every node on every link |
+//! | `heartbeat_interval` | 50 | spacing of the heartbeats; by default up to 100 with more than 32 nodes |
 //! | `heartbeat_suspect` | 250 | shortest silence after which a node is suspected; adapts upwards |
 //! | `detection` | default | `fast`: a node that is missing is fenced at once, unless `token` is given |
 //! | `heartbeat_suspect_max` | 1000 | longest silence that adaptation may allow |

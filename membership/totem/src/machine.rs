@@ -380,6 +380,8 @@ pub struct Totem {
     pub(crate) unconfirmed: Option<Unconfirmed>,
     /// The token, while it rests here.
     pub(crate) held: Option<Token>,
+    /// It rests at least until then, whoever asks for it.
+    pub(crate) held_until: Instant,
     pub(crate) idle_visits: u32,
     /// Somebody has asked for the token since we passed it on.
     pub(crate) wanted: bool,
@@ -448,6 +450,7 @@ impl Totem {
             timers: Timers::default(),
             unconfirmed: None,
             held: None,
+            held_until: now,
             idle_visits: 0,
             wanted: false,
             stalled: None,

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use membership_base::{Incarnation, NodeId, PROTOCOL, Versions};
 
+/// Clusters of more nodes are watched less closely.
+pub(crate) const MANY: u32 = 32;
+
 /// A configured node and the links on which it has an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLinks {
@@ -29,7 +32,7 @@ pub enum LinkMode {
 /// All time limits. [`Timing::default`] is meant for a LAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval of heartbeats to every configured peer on every link.
+    /// Interval of heartbeats.
     pub heartbeat: Duration,
     /// Shortest silence after which a peer is suspected.
     pub suspect: Duration,
@@ -42,7 +45,8 @@ pub struct Timing {
     pub probe: Duration,
     /// Without a token for this long, a new ring is formed.
     pub token: Duration,
-    /// First interval after which a token is sent again; it doubles, up to sixteen times that.
+    /// First interval after which a token is sent again; it doubles, up to sixteen times that. In a ring of
+    /// sixteen or more, the first wait is multiplied by an eighth of their number.
     pub token_retransmit: Duration,
     /// How long the representative holds the token of an idle ring.
     pub hold: Duration,
@@ -77,6 +81,17 @@ impl Default for Timing {
             start: ms(150),
             pause: ms(200),
         }
+    }
+}
+
+impl Timing {
+    /// The defaults for a cluster of `count` nodes. Beyond 32, a suspect is given more time anyway, so
+    /// heartbeats are rarer: a cluster of 64 sends no more of them than one of 32.
+    pub fn for_nodes(count: usize) -> Timing {
+        let usual = Timing::default();
+        let count = u32::try_from(count).unwrap_or(u32::MAX).clamp(MANY, 2 * MANY);
+        let heartbeat = usual.heartbeat * count / MANY;
+        Timing { heartbeat, pause: usual.suspect - heartbeat, ..usual }
     }
 }
 
@@ -125,6 +140,7 @@ impl Settings {
     pub fn new(me: NodeId, nodes: Vec<NodeLinks>) -> Settings {
         Settings {
             me,
+            timing: Timing::for_nodes(nodes.len()),
             nodes,
             cluster_name: String::new(),
             key: None,
@@ -134,7 +150,6 @@ impl Settings {
             ring_seq: 0,
             link_mode: LinkMode::default(),
             link_priority: BTreeMap::new(),
-            timing: Timing::default(),
             window: 256,
             visit: 128,
             idle_visits: 1,

@@ -62,7 +62,7 @@ pub const KEYS: &[Key] = &[
         .about("How long a node may be silent before it is fenced"),
     key("totem", "token_coefficient", ANY, "650").about("What each node above two adds to `token`"),
     key("totem", "token_retransmit", Kind::Millis, "8")
-        .about("After what time the token is sent again"),
+        .about("After what time the token is sent again; twice that with 16 members, three times with 24, and so on"),
     key("totem", "token_retransmits_before_loss_const", SOME, "4")
         .about("How often the token is sent again")
         .idle(OWN_WATCH),
@@ -110,7 +110,7 @@ pub const KEYS: &[Key] = &[
     ),
     key("totem", "detection", Kind::Word(&["default", "fast"]), "default")
         .about("`fast` has a silent node fenced at once, unless `token` is given"),
-    key("totem", "heartbeat_interval", Kind::Millis, "50").about("The time between two heartbeats"),
+    key("totem", "heartbeat_interval", Kind::Millis, "50").about("The time between two heartbeats; by default it grows from the 33rd node on, to 100 ms at 64"),
     key("totem", "heartbeat_suspect", Kind::Millis, "250")
         .about("The shortest silence after which a node is suspected"),
     key("totem", "heartbeat_suspect_max", Kind::Millis, "1000")

@@ -17,15 +17,14 @@ use membership_base::NodeId;
 use super::peers::{Liveness, Peer};
 use super::{Effect, Totem};
 use crate::neighbours::{NEIGHBOURS, neighbours};
+use crate::settings::MANY;
 use crate::wire::{Frame, Heard, Heartbeat, Phase};
 
 /// So many nodes that are not neighbours get a heartbeat at each interval.
 pub(crate) const TURNS: u32 = 4;
 /// Probes before a suspect is given up, where more nodes than its neighbours send them.
 const PROBES: u32 = 4;
-/// From so many nodes on, suspects get more time.
-const MANY: usize = 32;
-/// So much more for each further node.
+/// Suspects get so much more time for each node beyond [`MANY`].
 const MORE_TIME: Duration = Duration::from_millis(25);
 
 impl Totem {
@@ -37,8 +36,8 @@ impl Totem {
     /// How long a suspect may stay silent before it is given up. A change of a large membership gives all of
     /// its nodes so much to do that some answer late, and leaving these out would be the next change.
     pub(crate) fn confirm(&self) -> Duration {
-        let further = (self.peers.len() + 1).saturating_sub(MANY);
-        self.settings.timing.confirm + MORE_TIME * u32::try_from(further).unwrap_or(u32::MAX)
+        let count = u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX);
+        self.settings.timing.confirm + MORE_TIME * count.saturating_sub(MANY)
     }
 
     /// How long it takes until everybody had its turn to get a heartbeat.

@@ -8,12 +8,16 @@
 //! Once all members have everything, the token rests at the representative until somebody has
 //! something to send: briefly at first, so that messages in quick succession need one rotation each
 //! and not as many as fit between them, and for long when nothing has followed.
+//!
+//! A rotation of a large ring costs as much as a message to all, whether it carries one or none. So there
+//! the token rests after each one that flow control has not limited, and the next one carries more.
 
 use membership_base::{Delivered, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Effect, Reason, Totem, Unconfirmed};
+use crate::settings::Timing;
 use crate::store::{Inserted, Ring};
 use crate::wire::{Data, Frame, Phase, REQUESTS_MAX, RingId, Token};
 
@@ -27,6 +31,11 @@ const REST_MAX: Duration = Duration::from_millis(2);
 /// Members send the token again if its rotation and its rest take too long. A brief rest takes at most
 /// this part of the time that the rotation leaves, so nobody has to be told of it.
 const REST_PART: u32 = 4;
+/// The waits for the token suit rings of this size; from twice this size on, a ring is large.
+const USUAL_MEMBERS: usize = 8;
+/// The token of a large ring rests for so many times the duration of a rotation, but ends its rest well
+/// before members would send it again.
+const LARGE_REST: u32 = 2;
 /// Messages may be numbered this many windows ahead of what every member has received.
 const OUTSTANDING_WINDOWS: u64 = 4;
 const NOBODY: NodeId = NodeId(0);
@@ -47,12 +56,25 @@ impl Totem {
             .map_or_else(Vec::new, |r| r.members.iter().filter(|m| **m != me).copied().collect())
     }
 
+    /// How many times longer the token is awaited than in a small ring.
+    fn scale(&self) -> u32 {
+        let members = if self.phase == Phase::Operational { self.ring.members.len() } else { 0 };
+        u32::try_from(members / USUAL_MEMBERS).unwrap_or(u32::MAX).max(1)
+    }
+
+    /// How long a member waits before it first sends the token again. That has to cover a rotation, as it
+    /// usually learns of the token's arrival only when that is back.
+    fn token_wait(&self) -> Duration {
+        let Timing { token_retransmit: usual, token: limit, .. } = self.settings.timing;
+        (usual * self.scale()).min(limit / 4).max(usual)
+    }
+
     /// Sends a token of either kind and keeps it until there is evidence that it arrived.
     pub(crate) fn send_reliably(&mut self, to: NodeId, ring: RingId, seq: u64, frame: Frame) {
         let bytes = frame.encode();
         self.effects.push_frame([to].into(), frame);
         let interval = self.settings.timing.token_retransmit;
-        let at = self.now + interval;
+        let at = self.now + self.token_wait();
         self.unconfirmed =
             Some(Unconfirmed { ring, token_seq: seq, to, bytes, interval, tries: 0, at });
     }
@@ -119,7 +141,13 @@ impl Totem {
         // Whoever had to stop because of flow control has sent at least this much, and has more.
         let share = u64::from(self.share(members).min(self.settings.visit));
         let timing = &self.settings.timing;
-        let spare = timing.token_retransmit.saturating_sub(self.rotation.unwrap_or_default());
+        let rotation = self.rotation.unwrap_or_default();
+        let spare = self.token_wait().saturating_sub(rotation);
+        let most = u64::from(self.settings.visit.min(self.settings.window));
+        let is_busy = new >= most || !token.requests.is_empty();
+        let is_paced = rep == self.me && self.scale() > 1 && !is_busy && self.doubt == 0;
+        let least = (rotation * LARGE_REST).min(spare - spare / REST_PART).min(timing.hold);
+        self.held_until = if is_paced { self.now + least } else { self.now };
         let rest = (spare / REST_PART).min(REST_MAX).min(timing.hold);
         let may_rest = complete && new < share && !self.wanted && !rest.is_zero();
         if rep == self.me && self.idle_visits > self.settings.idle_visits {
@@ -131,7 +159,8 @@ impl Totem {
             self.timers.hold = Some(self.now + rest);
             self.held = Some(token);
         } else {
-            self.use_token(token);
+            self.held = Some(token);
+            self.release_token();
         }
     }
 
@@ -392,7 +421,7 @@ impl Totem {
                 self.release_token();
             }
         } else if self.timers.wake.is_none() {
-            self.timers.wake = Some(self.now + WAKE_AGAIN);
+            self.timers.wake = Some(self.now + WAKE_AGAIN * self.scale());
             self.ask_for_token();
         }
     }
@@ -414,8 +443,9 @@ impl Totem {
     }
 
     pub(crate) fn release_token(&mut self) {
-        if let Some(token) = self.held.take() {
-            self.timers.hold = None;
+        let is_due = self.held_until <= self.now;
+        self.timers.hold = (self.held.is_some() && !is_due).then_some(self.held_until);
+        if let Some(token) = self.held.take_if(|_| is_due) {
             self.use_token(token);
         }
     }
@@ -428,7 +458,7 @@ impl Totem {
         if self.timers.wake.is_some_and(|at| at <= now) {
             self.timers.wake = None;
             if self.phase == Phase::Operational && !self.outbox.is_empty() {
-                self.timers.wake = Some(now + WAKE_AGAIN);
+                self.timers.wake = Some(now + WAKE_AGAIN * self.scale());
                 self.ask_for_token();
             }
         }

@@ -79,3 +79,41 @@ fn a_lost_message_is_sent_again_soon_even_if_a_lost_token_is_not() {
     world.check();
     world.check_own_delivered();
 }
+
+/// As after a change of the membership, when every node has something to say, but none of them much.
+#[test]
+fn the_token_of_a_large_ring_is_sent_once_and_rests_between_rotations() {
+    let mut world = World::new(4, 32);
+    world.start_all();
+    let all = world.up();
+    assert!(world.run_until(ms(2000), |w| w.is_one_ring(&all)));
+    // A rotation takes 9.6 ms.
+    world.delay = (Duration::from_micros(300), Duration::from_micros(300));
+    let talk = |world: &mut World, messages: usize| {
+        for sender in all.iter().cycle().take(messages) {
+            world.submit(*sender, Guarantee::Safe, 50);
+            world.run_for(ms(5));
+        }
+    };
+    // Rotations, and how often any member has sent the token again.
+    let counts = |world: &World| {
+        let status = |id: &NodeId| world.nodes[id].machine.as_ref().unwrap().status();
+        (status(&all[0]).tokens / 32, all.iter().map(|id| status(id).resent_tokens).sum::<u64>())
+    };
+    talk(&mut world, 200);
+    let before = counts(&world);
+    talk(&mut world, 200);
+    let after = counts(&world);
+    assert!((35..50).contains(&(after.0 - before.0)), "{before:?} to {after:?} in a second");
+    assert_eq!(after.1, before.1);
+
+    let view = world.view(all[0]).unwrap().id;
+    world.loss_per_mille = 50;
+    talk(&mut world, 100);
+    world.loss_per_mille = 0;
+    world.run_for(ms(1000));
+    assert!(counts(&world).1 > after.1, "a token that is lost is sent again");
+    assert_eq!(world.view(all[0]).unwrap().id, view);
+    world.check();
+    world.check_own_delivered();
+}

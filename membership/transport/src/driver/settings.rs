@@ -55,9 +55,9 @@ pub(super) fn settings(
 
 pub(super) fn timing(config: &Config) -> Timing {
     let t = &config.totem;
-    let d = Timing::default();
-    let heartbeat = t.heartbeat_interval.unwrap_or(d.heartbeat);
+    let d = Timing::for_nodes(config.nodes.len());
     let suspect = t.heartbeat_suspect.unwrap_or(d.suspect);
+    let heartbeat = t.heartbeat_interval.unwrap_or(d.heartbeat.min(suspect / 2));
     Timing {
         heartbeat,
         suspect,
