@@ -27,6 +27,7 @@
 
 #![forbid(unsafe_code)]
 
+mod arena;
 mod machine;
 mod neighbours;
 mod outbox;

@@ -17,9 +17,9 @@ mod token;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use membership_base::{Delivered, Guarantee, Incarnation, Instant, NodeId, Rng, Versions};
 
 use crate::outbox::{Assembler, Outbox};
@@ -60,8 +60,8 @@ pub enum Input {
     Packet {
         /// The link's number.
         link: u8,
-        /// The datagram.
-        bytes: Vec<u8>,
+        /// The datagram. It is decrypted where it is.
+        bytes: BytesMut,
     },
     /// Send a message to all members, the local node included.
     Submit {
@@ -152,7 +152,7 @@ pub enum Effect {
         /// The link to use.
         link: u8,
         /// The datagram.
-        bytes: Arc<Vec<u8>>,
+        bytes: Bytes,
     },
     /// Send a datagram that measures which size arrives: it must not be fragmented, neither here nor
     /// on its way.
@@ -162,7 +162,7 @@ pub enum Effect {
         /// The link to use.
         link: u8,
         /// The datagram.
-        bytes: Arc<Vec<u8>>,
+        bytes: Bytes,
     },
     /// A message, at its place in the order.
     Deliver(Delivered),
@@ -655,7 +655,7 @@ impl Totem {
         }
         let targets: Vec<NodeId> = self.peers.keys().copied().collect();
         for _ in 0..LEAVE_REPEAT {
-            self.send_bytes(&targets, &Frame::Leave.encode(), true);
+            self.send_bytes(&targets, &[&Frame::Leave.encode()], true);
         }
         self.enter(Phase::Left);
         self.held = None;

@@ -7,7 +7,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::{BufMut, Bytes, BytesMut};
 use membership_base::{Delivered, NodeId};
+
+use crate::arena::Arena;
 
 const WHOLE: u8 = 0;
 const FIRST: u8 = 1;
@@ -31,11 +34,12 @@ pub(crate) struct Outbox {
     queue: VecDeque<Pending>,
     bytes: usize,
     limit: usize,
+    arena: Arena,
 }
 
 impl Outbox {
     pub(crate) fn new(limit: usize) -> Outbox {
-        Outbox { queue: VecDeque::new(), bytes: 0, limit }
+        Outbox { queue: VecDeque::new(), bytes: 0, limit, arena: Arena::default() }
     }
 
     /// Takes a message, or returns it if the queue is full. An empty queue takes any.
@@ -60,22 +64,25 @@ impl Outbox {
 
     /// The next frame's body of at most `room` bytes, and whether a message in it asks for safe
     /// delivery.
-    pub(crate) fn next_body(&mut self, room: usize) -> Option<(Vec<u8>, bool)> {
-        let mut body = Vec::new();
+    pub(crate) fn next_body(&mut self, room: usize) -> Option<(Bytes, bool)> {
+        if self.queue.is_empty() {
+            return None;
+        }
+        let body = self.arena.room(room);
         let mut safe = false;
         while let Some(front) = self.queue.front_mut() {
             let space = room.saturating_sub(body.len());
             let left = front.bytes.len() - front.sent;
             if front.sent == 0 && left + PIECE_HEADER <= space {
-                put_piece(&mut body, WHOLE, &front.bytes);
+                put_piece(body, WHOLE, &front.bytes);
             } else if front.sent > 0 && left + PIECE_HEADER <= space {
-                put_piece(&mut body, LAST, &front.bytes[front.sent..]);
+                put_piece(body, LAST, &front.bytes[front.sent..]);
             } else if body.is_empty() || space >= PIECE_WORTH {
                 // Small messages are not fragmented: they open the next frame instead.
                 if front.sent == 0 && left + PIECE_HEADER <= room && !body.is_empty() {
                     break;
                 }
-                put_cut(&mut body, front, space);
+                put_cut(body, front, space);
                 safe |= front.safe;
                 break;
             } else {
@@ -85,7 +92,7 @@ impl Outbox {
             self.bytes -= front.bytes.len() + PIECE_HEADER;
             self.queue.pop_front();
         }
-        (!body.is_empty()).then_some((body, safe))
+        Some((body.split().freeze(), safe))
     }
 
     /// The ring has changed: a partly sent message is sent again from its start.
@@ -96,15 +103,15 @@ impl Outbox {
     }
 }
 
-fn put_piece(body: &mut Vec<u8>, kind: u8, bytes: &[u8]) {
+fn put_piece(body: &mut BytesMut, kind: u8, bytes: &[u8]) {
     let len = u32::try_from(bytes.len()).expect("a piece fits into a frame");
-    body.push(kind);
+    body.put_u8(kind);
     body.extend_from_slice(&len.to_le_bytes());
     body.extend_from_slice(bytes);
 }
 
 /// As much of `front` as fits into `space` bytes, but never all of it.
-fn put_cut(body: &mut Vec<u8>, front: &mut Pending, space: usize) {
+fn put_cut(body: &mut BytesMut, front: &mut Pending, space: usize) {
     let header = if front.sent == 0 { FIRST_HEADER } else { PIECE_HEADER };
     let rest = front.bytes.len() - front.sent;
     let take = space.saturating_sub(header).min(rest.saturating_sub(1));
@@ -112,7 +119,7 @@ fn put_cut(body: &mut Vec<u8>, front: &mut Pending, space: usize) {
     if front.sent == 0 {
         let total = u32::try_from(front.bytes.len()).expect("messages are limited far below 4 GiB");
         let len = u32::try_from(part.len()).expect("a piece fits into a frame");
-        body.push(FIRST);
+        body.put_u8(FIRST);
         body.extend_from_slice(&len.to_le_bytes());
         body.extend_from_slice(&total.to_le_bytes());
         body.extend_from_slice(part);

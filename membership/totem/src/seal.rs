@@ -18,8 +18,11 @@
 
 use aes_gcm_siv::aead::{AeadInOut, KeyInit};
 use aes_gcm_siv::{Aes256GcmSiv, Key, Nonce, Tag};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use membership_base::{Incarnation, NodeId, Versions};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
+
+use crate::arena::Arena;
 
 /// The layout's number. To nodes with another one a datagram is noise, so it stays what it is.
 const LAYOUT: u8 = 3;
@@ -164,6 +167,7 @@ fn nonce(counter: u64) -> Nonce {
 pub(crate) struct Sealer {
     header: Header,
     key: Option<Aes256GcmSiv>,
+    arena: Arena,
 }
 
 impl Sealer {
@@ -176,7 +180,7 @@ impl Sealer {
     ) -> Sealer {
         let header = Header { sender: me, incarnation, salt, counter: 0, versions };
         let key = keyring.derive(&header);
-        Sealer { header, key }
+        Sealer { header, key, arena: Arena::default() }
     }
 
     /// Seals with another key from now on.
@@ -189,23 +193,24 @@ impl Sealer {
         self.header.versions = versions;
     }
 
-    /// Seals a frame for `to`, or for [`ALL`], over this link.
+    /// Seals the parts of a frame for `to`, or for [`ALL`], over this link.
     pub(crate) fn seal(
         &mut self,
         keyring: &Keyring,
         to: NodeId,
         link: u8,
-        frame: &[u8],
-    ) -> Vec<u8> {
+        frame: &[&[u8]],
+    ) -> Bytes {
         let before = epoch(self.header.counter);
         self.header.counter += 1;
         if epoch(self.header.counter) != before {
             self.key = keyring.derive(&self.header);
         }
         let h = &self.header;
-        let mut out = Vec::with_capacity(OVERHEAD + frame.len());
-        out.push(LAYOUT);
-        out.push(keyring.mode());
+        let size: usize = frame.iter().map(|part| part.len()).sum();
+        let out = self.arena.room(OVERHEAD + size);
+        out.put_u8(LAYOUT);
+        out.put_u8(keyring.mode());
         out.extend_from_slice(&keyring.cluster.to_le_bytes());
         out.extend_from_slice(&h.sender.0.to_le_bytes());
         out.extend_from_slice(&h.incarnation.0.to_le_bytes());
@@ -214,8 +219,8 @@ impl Sealer {
         out.extend_from_slice(&[h.versions.lowest, h.versions.highest]);
         debug_assert_eq!(out.len(), HEADER);
         out.extend_from_slice(&to.0.to_le_bytes());
-        out.push(link);
-        out.extend_from_slice(frame);
+        out.put_u8(link);
+        frame.iter().for_each(|part| out.extend_from_slice(part));
         if let Some(key) = &self.key {
             let (header, body) = out.split_at_mut(HEADER);
             let tag = key
@@ -223,7 +228,7 @@ impl Sealer {
                 .expect("a datagram is far below the cipher's limit");
             out.extend_from_slice(&tag);
         }
-        out
+        out.split().freeze()
     }
 }
 
@@ -301,7 +306,7 @@ impl Opener {
 
 /// An opened datagram.
 pub(crate) struct Opened {
-    pub(crate) frame: Vec<u8>,
+    pub(crate) frame: Bytes,
     /// It comes from the incarnation that has proven to be alive and was not seen before. If not,
     /// it was sealed at some time by somebody with the key.
     pub(crate) proven: bool,
@@ -315,7 +320,7 @@ pub(crate) fn open(
     slot: &mut Option<Opener>,
     h: &Header,
     (me, link): (NodeId, u8),
-    bytes: Vec<u8>,
+    bytes: BytesMut,
 ) -> Result<Opened, Reject> {
     let Some(opener) = slot.as_mut().filter(|o| o.knows(h)) else {
         let frame = unwrap(decrypt(keyring.derive(h).as_ref(), h, bytes)?, me, link)?;
@@ -342,7 +347,7 @@ pub(crate) fn open_with_other(
     slot: &mut Option<Opener>,
     h: &Header,
     (me, link): (NodeId, u8),
-    bytes: Vec<u8>,
+    bytes: BytesMut,
 ) -> Result<Opened, Reject> {
     let opener = slot.as_mut().filter(|o| o.knows(h));
     if opener.as_ref().is_some_and(|o| !o.window.is_fresh(h.counter)) {
@@ -355,7 +360,11 @@ pub(crate) fn open_with_other(
 }
 
 /// Decrypts what follows the header, where it is, and removes the tag.
-fn decrypt(key: Option<&Aes256GcmSiv>, h: &Header, mut bytes: Vec<u8>) -> Result<Vec<u8>, Reject> {
+fn decrypt(
+    key: Option<&Aes256GcmSiv>,
+    h: &Header,
+    mut bytes: BytesMut,
+) -> Result<BytesMut, Reject> {
     let Some(key) = key else { return Ok(bytes) };
     let end = bytes.len().checked_sub(TAG).filter(|end| *end >= HEADER).ok_or(Reject::Key)?;
     let (sealed, tag) = bytes.split_at_mut(end);
@@ -368,14 +377,14 @@ fn decrypt(key: Option<&Aes256GcmSiv>, h: &Header, mut bytes: Vec<u8>) -> Result
 }
 
 /// Leaves only the frame, if receiver and link are ours.
-fn unwrap(mut bytes: Vec<u8>, me: NodeId, link: u8) -> Result<Vec<u8>, Reject> {
+fn unwrap(mut bytes: BytesMut, me: NodeId, link: u8) -> Result<Bytes, Reject> {
     let address = bytes.get(HEADER..HEADER + ADDRESS).ok_or(Reject::Frame)?;
     let to = NodeId(word32(&address[..4]));
     if (to != me && to != ALL) || address[4] != link {
         return Err(Reject::Misdirected);
     }
-    bytes.drain(..HEADER + ADDRESS);
-    Ok(bytes)
+    bytes.advance(HEADER + ADDRESS);
+    Ok(bytes.freeze())
 }
 
 #[cfg(test)]
@@ -390,7 +399,7 @@ mod tests {
         place: (NodeId, u8),
         bytes: &[u8],
     ) -> Result<Opened, Reject> {
-        super::open(keys, slot, h, place, bytes.to_vec())
+        super::open(keys, slot, h, place, bytes.into())
     }
 
     fn ring_of(key: &[u8]) -> Keyring {
@@ -404,22 +413,22 @@ mod tests {
     }
 
     fn sealed(keys: &Keyring, incarnation: u64, to: NodeId, frame: &[u8]) -> Vec<u8> {
-        sealer(keys, incarnation).seal(keys, to, 0, frame)
+        sealer(keys, incarnation).seal(keys, to, 0, &[frame]).to_vec()
     }
 
     #[test]
     fn opens_what_it_sealed_once_only() {
         let keys = ring_of(&[7; 128]);
         let mut sealer = sealer(&keys, 5);
-        let answer = sealer.seal(&keys, HERE.0, 0, b"answer");
+        let answer = sealer.seal(&keys, HERE.0, 0, &[b"answer"]);
         let mut slot = Some(Opener::new(&keys.peek(&answer).unwrap()));
-        let first = sealer.seal(&keys, HERE.0, 0, b"hello");
-        let second = sealer.seal(&keys, ALL, 0, b"again");
+        let first = sealer.seal(&keys, HERE.0, 0, &[b"hel", b"lo"]);
+        let second = sealer.seal(&keys, ALL, 0, &[b"again"]);
         for (bytes, text) in [(&second, b"again"), (&first, b"hello")] {
             let h = keys.peek(bytes).unwrap();
             assert_eq!(h.sender, NodeId(1));
             let opened = open(&keys, &mut slot, &h, HERE, bytes).unwrap();
-            assert!(opened.proven && opened.frame == text);
+            assert!(opened.proven && opened.frame == text[..]);
             assert_eq!(open(&keys, &mut slot, &h, HERE, bytes).err(), Some(Reject::Replay));
         }
         let h = keys.peek(&answer).unwrap();

@@ -152,13 +152,11 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     fn data(seq: u64, body: &[u8]) -> Data {
         let ring = RingId { seq: 1024, rep: NodeId(1) };
-        let body = Arc::new(body.to_vec());
+        let body = body.to_vec().into();
         Data { ring, seq, origin: NodeId(2), safe: false, recovered: false, body }
     }
 

@@ -6,8 +6,7 @@
 //! releases, so a kind of frame never changes: see `CONTRIBUTING.md`. Challenges and answers are
 //! understood by nodes of all releases.
 
-use std::sync::Arc;
-
+use bytes::{Buf, BufMut, Bytes};
 use membership_base::{Incarnation, NodeId, Versions};
 
 /// Most nodes that a frame may name.
@@ -176,7 +175,7 @@ pub(crate) struct Data {
     pub(crate) safe: bool,
     /// The body is an encoded message of the old ring.
     pub(crate) recovered: bool,
-    pub(crate) body: Arc<Vec<u8>>,
+    pub(crate) body: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -380,7 +379,7 @@ impl Frame {
             Frame::Join(j) => encode_join(&mut w, j),
             Frame::Commit(c) => encode_commit(&mut w, c),
             Frame::Token(t) => encode_token(&mut w, t),
-            Frame::Data(d) => d.encode_into(&mut w),
+            Frame::Data(d) => return d.wrapped(),
             Frame::Wake(ring) => {
                 w.u8(6);
                 w.ring(*ring);
@@ -435,7 +434,7 @@ impl Frame {
             4 => decode_token(&mut r)?,
             DATA => {
                 let head = Reader(r.take(DATA_HEADER - 1)?);
-                Frame::Data(Data::decode_from(head, r.rest().to_vec())?)
+                Frame::Data(Data::decode_from(head, Bytes::copy_from_slice(r.rest()))?)
             }
             6 => Frame::Wake(r.ring()?),
             7 => Frame::TokenAck(r.ring()?, r.count()?),
@@ -452,10 +451,10 @@ impl Frame {
     }
 
     /// The same, but the body of a message keeps the memory.
-    pub(crate) fn take(mut bytes: Vec<u8>) -> Result<Frame, WireError> {
+    pub(crate) fn take(mut bytes: Bytes) -> Result<Frame, WireError> {
         match bytes.first_chunk::<DATA_HEADER>().copied() {
             Some([DATA, head @ ..]) => {
-                bytes.drain(..DATA_HEADER);
+                bytes.advance(DATA_HEADER);
                 Data::decode_from(Reader(&head), bytes).map(Frame::Data)
             }
             _ => Frame::decode(&bytes),
@@ -464,23 +463,25 @@ impl Frame {
 }
 
 impl Data {
-    fn encode_into(&self, w: &mut Writer) {
-        w.0.reserve(DATA_HEADER + self.body.len());
-        w.u8(DATA);
-        w.ring(self.ring);
-        w.u64(self.seq);
-        w.node(self.origin);
-        w.u8(u8::from(self.safe) | u8::from(self.recovered) << 1);
-        w.0.extend_from_slice(&self.body);
+    /// What comes before the body.
+    pub(crate) fn head(&self) -> [u8; DATA_HEADER] {
+        let mut head = [0; DATA_HEADER];
+        let mut rest = &mut head[..];
+        rest.put_u8(DATA);
+        rest.put_u64_le(self.ring.seq);
+        rest.put_u32_le(self.ring.rep.0);
+        rest.put_u64_le(self.seq);
+        rest.put_u32_le(self.origin.0);
+        rest.put_u8(u8::from(self.safe) | u8::from(self.recovered) << 1);
+        head
     }
 
     /// Reads what is between the kind and the body.
-    fn decode_from(mut r: Reader<'_>, body: Vec<u8>) -> Result<Data, WireError> {
+    fn decode_from(mut r: Reader<'_>, body: Bytes) -> Result<Data, WireError> {
         let (ring, seq, origin, flags) = (r.ring()?, r.count()?, r.node()?, r.u8()?);
         if flags > 3 {
             return Err(WireError::Kind(flags));
         }
-        let body = Arc::new(body);
         Ok(Data { ring, seq, origin, safe: flags & 1 != 0, recovered: flags & 2 != 0, body })
     }
 
@@ -504,9 +505,7 @@ impl Data {
 
     /// The body of a recovery message: this message of the old ring, encoded.
     pub(crate) fn wrapped(&self) -> Vec<u8> {
-        let mut w = Writer(Vec::new());
-        self.encode_into(&mut w);
-        w.0
+        [&self.head()[..], &self.body].concat()
     }
 
     /// The inverse of [`Data::wrapped`].
@@ -721,7 +720,7 @@ mod tests {
                 origin: two,
                 safe: true,
                 recovered: false,
-                body: Arc::new(vec![1, 2, 3]),
+                body: vec![1, 2, 3].into(),
             }),
             Frame::Wake(ring),
             Frame::TokenAck(ring, 8),
@@ -744,13 +743,14 @@ mod tests {
             frames().iter().map(|frame| (name(frame), frame.encode())).collect();
         for (at, frame) in frames().iter().enumerate() {
             assert_eq!(Frame::decode(&frame.encode()).as_ref(), Ok(frame));
-            assert_eq!(Frame::take(frame.encode()).as_ref(), Ok(frame));
+            assert_eq!(Frame::take(frame.encode().into()).as_ref(), Ok(frame));
             assert_eq!(usize::from(frame.encode()[0]), at + 1, "a kind is missing");
         }
         for (name, key) in [("Plain datagram", None), ("Sealed datagram", Some(&[7; 128][..]))] {
             let keys = Keyring::new("alpha", key);
             let mut sealer = Sealer::new(&keys, NodeId(1), Incarnation(5), 9, Versions::new(9, 10));
-            all.push((name.to_owned(), sealer.seal(&keys, NodeId(2), 0, &Frame::Leave.encode())));
+            let sealed = sealer.seal(&keys, NodeId(2), 0, &[&Frame::Leave.encode()]);
+            all.push((name.to_owned(), sealed.to_vec()));
         }
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire.txt");
         tests_wire::check(file, PROTOCOL.highest, &all);
@@ -782,7 +782,7 @@ mod tests {
             origin: NodeId(2),
             safe: true,
             recovered: false,
-            body: Arc::new(vec![1, 2, 3]),
+            body: vec![1, 2, 3].into(),
         };
         assert_eq!(Data::unwrapped(&data.wrapped()), Ok(data));
     }

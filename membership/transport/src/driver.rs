@@ -32,7 +32,7 @@ use crate::realtime;
 use crate::shared::{
     Event, GROUPS_MAX, Options, Reload, Shared, Sink, StartError, Status, silence,
 };
-use crate::socket::LinkSocket;
+use crate::socket::{LinkSocket, Train};
 use crate::state::{self, Saved};
 
 /// Reads from one socket before timers and requests get their turn.
@@ -423,11 +423,11 @@ impl Driver {
                 // A new configuration may have replaced the sockets.
                 let Some(socket) = self.sockets.get_mut(at) else { break };
                 let link = socket.link;
-                let mut batch: Vec<Vec<u8>> = Vec::new();
+                let mut batch = Vec::new();
                 let known = &self.known_sources;
-                let take = |from: &SocketAddr, bytes: &[u8]| {
+                let take = |from: &SocketAddr, train: Train<'_>| {
                     if known.contains(&from.ip()) {
-                        batch.push(bytes.to_vec());
+                        batch.push(train.datagrams());
                     }
                 };
                 let more = match socket.receive(take) {
@@ -437,7 +437,7 @@ impl Driver {
                         false
                     }
                 };
-                for bytes in batch {
+                for bytes in batch.into_iter().flatten() {
                     if self.discarding {
                         break;
                     }

@@ -8,9 +8,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::ptr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::{Bytes, BytesMut};
 use membership_base::NodeId;
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, Type};
 
@@ -53,7 +53,25 @@ pub(crate) struct LinkSocket {
 pub(crate) struct Outgoing {
     pub(crate) node: NodeId,
     pub(crate) to: SockAddr,
-    pub(crate) bytes: Arc<Vec<u8>>,
+    pub(crate) bytes: Bytes,
+}
+
+/// Datagrams that have arrived together; all but the last one are of the same size.
+pub(crate) struct Train<'a> {
+    bytes: &'a [u8],
+    size: usize,
+}
+
+impl Train<'_> {
+    /// Copies of the datagrams, which share one allocation.
+    pub(crate) fn datagrams(&self) -> impl Iterator<Item = BytesMut> + use<> {
+        let (mut rest, size) = (BytesMut::from(self.bytes), self.size);
+        std::iter::from_fn(move || match rest.len() {
+            0 => None,
+            left if left <= size => Some(std::mem::take(&mut rest)),
+            _ => Some(rest.split_to(size)),
+        })
+    }
 }
 
 /// A buffer for one control message, aligned as the kernel requires.
@@ -92,7 +110,10 @@ impl LinkSocket {
     }
 
     /// Reads at most one batch; true if there may be more.
-    pub(crate) fn receive(&mut self, mut each: impl FnMut(&SocketAddr, &[u8])) -> io::Result<bool> {
+    pub(crate) fn receive(
+        &mut self,
+        mut each: impl FnMut(&SocketAddr, Train<'_>),
+    ) -> io::Result<bool> {
         // SAFETY: all-zero is a valid value of these plain C structures.
         let mut names: [libc::sockaddr_storage; BATCH_IN] = unsafe { std::mem::zeroed() };
         // SAFETY: as above.
@@ -141,7 +162,7 @@ impl LinkSocket {
             };
             let Some(from) = from.as_socket().filter(|_| whole && len > 0) else { continue };
             let size = train_size(&header.msg_hdr).unwrap_or(len);
-            self.buffers[at][..len].chunks(size).for_each(|datagram| each(&from, datagram));
+            each(&from, Train { bytes: &self.buffers[at][..len], size });
         }
         Ok(count == BATCH_IN)
     }
@@ -387,12 +408,12 @@ mod tests {
         // SAFETY: one valid structure.
         assert_eq!(unsafe { libc::poll(&raw mut fd, 1, 10_000) }, 1);
         let mut got = Vec::new();
-        receiver.receive(|_, bytes| got.push(bytes.len())).unwrap();
+        receiver.receive(|_, train| got.extend(train.datagrams().map(|d| d.len()))).unwrap();
         assert_eq!(got, [1400]);
     }
 
     fn outgoing(node: u32, size: usize, fill: u8, to: SocketAddr) -> Outgoing {
-        Outgoing { node: NodeId(node), to: to.into(), bytes: Arc::new(vec![fill; size]) }
+        Outgoing { node: NodeId(node), to: to.into(), bytes: vec![fill; size].into() }
     }
 
     #[test]
@@ -426,7 +447,7 @@ mod tests {
                         libc::pollfd { fd: receiver.fd(), events: libc::POLLIN, revents: 0 };
                     // SAFETY: one valid structure.
                     assert_eq!(unsafe { libc::poll(&raw mut fd, 1, 10_000) }, 1, "{got}");
-                    receiver.receive(|_, _| got += 1).unwrap();
+                    receiver.receive(|_, train| got += train.datagrams().count()).unwrap();
                 }
                 assert_eq!(got, expected);
             }
@@ -451,7 +472,9 @@ mod tests {
                 let mut fd = libc::pollfd { fd: receiver.fd(), events: libc::POLLIN, revents: 0 };
                 // SAFETY: one valid structure.
                 assert_eq!(unsafe { libc::poll(&raw mut fd, 1, 10_000) }, 1, "{got:?}");
-                receiver.receive(|_, bytes| got.push((bytes.len(), bytes[0]))).unwrap();
+                receiver
+                    .receive(|_, train| got.extend(train.datagrams().map(|d| (d.len(), d[0]))))
+                    .unwrap();
             }
             let sent: Vec<(usize, u8)> = sizes.iter().copied().zip(1..).collect();
             assert_eq!(got, sent, "trains: {trains}");

@@ -214,7 +214,7 @@ impl Rings {
         for (to, link, bytes) in packets {
             self.sent.push(bytes.to_vec());
             if let Some(member) = self.members.get_mut(&to) {
-                member.handle(self.now, totem::Input::Packet { link, bytes: bytes.to_vec() });
+                member.handle(self.now, totem::Input::Packet { link, bytes: bytes.into() });
             }
         }
         views
@@ -232,7 +232,7 @@ pub(crate) fn sent() -> Vec<Vec<u8>> {
 pub fn packet(data: &[u8]) {
     let mut rings = Rings::formed();
     for member in rings.members.values_mut() {
-        member.handle(rings.now, totem::Input::Packet { link: 0, bytes: data.to_vec() });
+        member.handle(rings.now, totem::Input::Packet { link: 0, bytes: data.into() });
     }
     rings.now = rings.now + Duration::from_millis(1);
     for _ in 0..20 {

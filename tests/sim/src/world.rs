@@ -352,7 +352,7 @@ impl World {
             What::Boot(id) => self.boot(id),
             What::Watchdog(id) => self.watchdog_round(id),
             What::Packet { to, link, bytes } => {
-                let packet = totem::Input::Packet { link, bytes: bytes.to_vec() };
+                let packet = totem::Input::Packet { link, bytes: bytes.into() };
                 self.ring(to, |t, now| t.handle(now, packet));
             }
             What::PortClosed(to, node) => {

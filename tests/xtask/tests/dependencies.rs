@@ -34,9 +34,10 @@ const PURE: [&str; 23] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 17] = [
+const DATA: [&str; 18] = [
     "aes-gcm-siv",
     "bitflags",
+    "bytes",
     "fixedbitset",
     "md-5",
     "memchr",

@@ -2,9 +2,10 @@
 //! links frames are sent.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use bytes::BytesMut;
 use membership_base::NodeId;
+use smallvec::SmallVec;
 
 use super::peers::{Challenge, Peer, SOON};
 use super::{Effect, Totem};
@@ -14,9 +15,11 @@ use crate::wire::{Frame, Phase};
 /// Ring numbers are believed only up to this far ahead of known ones: more than all rings of a
 /// million restarts.
 const RING_SEQ_AHEAD: u64 = 1 << 40;
+/// A frame for so many receivers is sent without allocating memory.
+const FEW: usize = 16;
 
 impl Totem {
-    pub(super) fn on_packet(&mut self, link: u8, bytes: Vec<u8>) {
+    pub(super) fn on_packet(&mut self, link: u8, bytes: BytesMut) {
         if matches!(self.phase, Phase::Idle | Phase::Left) {
             return;
         }
@@ -27,7 +30,7 @@ impl Totem {
         }
     }
 
-    fn try_packet(&mut self, link: u8, bytes: Vec<u8>) -> Result<(), Reject> {
+    fn try_packet(&mut self, link: u8, bytes: BytesMut) -> Result<(), Reject> {
         let header = self.keyring.peek(&bytes)?;
         let from = header.sender;
         let copy = self.has_spare().then(|| bytes.clone());
@@ -119,7 +122,9 @@ impl Totem {
         }
         match frame {
             Frame::Heartbeat(_) | Frame::Challenge(_) => {}
-            Frame::Ping(number, _) => self.transmit(link, &[from], &Frame::Pong(number).encode()),
+            Frame::Ping(number, _) => {
+                self.transmit(link, &[from], &[&Frame::Pong(number).encode()])
+            }
             Frame::Pong(number) => self.on_pong(from, link, number),
             Frame::Answer(_) => self.on_needless_answer(from),
             Frame::Join(join) => self.on_join(from, join),
@@ -148,34 +153,35 @@ impl Totem {
 
     /// Sends a frame to some nodes, to each over the links that the mode chooses.
     pub(crate) fn send(&mut self, targets: &[NodeId], frame: &Frame) {
-        self.send_bytes(targets, &frame.encode(), false);
+        match frame {
+            Frame::Data(data) => self.send_bytes(targets, &[&data.head(), &data.body], false),
+            _ => self.send_bytes(targets, &[&frame.encode()], false),
+        }
     }
 
-    /// Sends an encoded frame; `every_link` is for cases in which the links are in doubt.
-    pub(crate) fn send_bytes(&mut self, targets: &[NodeId], frame: &[u8], every_link: bool) {
-        let mut by_link: BTreeMap<u8, Vec<NodeId>> = BTreeMap::new();
+    /// Sends the parts of an encoded frame; `every_link` is for cases in which the links are in doubt.
+    pub(crate) fn send_bytes(&mut self, targets: &[NodeId], frame: &[&[u8]], every_link: bool) {
+        let mut ways: SmallVec<[(u8, NodeId); FEW]> = SmallVec::new();
         let mode = self.settings.link_mode;
         for to in targets {
             let Some(peer) = self.peers.get_mut(to) else { continue };
             let links = if every_link { peer.links().collect() } else { peer.next_links(mode) };
-            links.into_iter().for_each(|l| by_link.entry(l).or_default().push(*to));
+            ways.extend(links.into_iter().map(|link| (link, *to)));
         }
-        for (link, targets) in by_link {
-            self.transmit(link, &targets, frame);
+        ways.sort_by_key(|(link, _)| *link);
+        for same in ways.chunk_by(|one, other| one.0 == other.0) {
+            let targets: SmallVec<[NodeId; FEW]> = same.iter().map(|(_, to)| *to).collect();
+            self.transmit(same[0].0, &targets, frame);
         }
     }
 
-    /// Seals a frame once for all receivers on this link.
-    pub(crate) fn transmit(&mut self, link: u8, targets: &[NodeId], frame: &[u8]) {
-        let bytes = self.sealed(link, targets, frame);
+    /// Seals the parts of a frame once for all receivers on this link.
+    pub(crate) fn transmit(&mut self, link: u8, targets: &[NodeId], frame: &[&[u8]]) {
+        let to = if let [only] = targets { *only } else { ALL };
+        let bytes = self.sealer.seal(&self.keyring, to, link, frame);
         for to in targets {
             self.effects.push_back(Effect::Transmit { to: *to, link, bytes: bytes.clone() });
         }
-    }
-
-    pub(super) fn sealed(&mut self, link: u8, targets: &[NodeId], frame: &[u8]) -> Arc<Vec<u8>> {
-        let to = if let [only] = targets { *only } else { ALL };
-        Arc::new(self.sealer.seal(&self.keyring, to, link, frame))
     }
 }
 

@@ -56,6 +56,7 @@ impl Totem {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use membership_base::Instant;
 
     use super::*;
@@ -67,7 +68,7 @@ mod tests {
         let nodes = [1, 2, 3].map(|id| NodeLinks { node: NodeId(id), links: vec![0] });
         let mut machine = Totem::new(Settings::new(NodeId(1), nodes.to_vec()), Instant(1));
         let others: Arc<[NodeId]> = [NodeId(2), NodeId(3)].into();
-        let (ring, origin, body) = (RingId::default(), NodeId(1), Arc::new(vec![7]));
+        let (ring, origin, body) = (RingId::default(), NodeId(1), Bytes::from(vec![7]));
         for seq in [1, 2] {
             let body = body.clone();
             let data = Data { ring, seq, origin, safe: false, recovered: false, body };

@@ -206,7 +206,7 @@ impl Totem {
             heard: self.heard_list(),
             members: self.ring.members.clone(),
         });
-        self.transmit(link, targets, &frame.encode());
+        self.transmit(link, targets, &[&frame.encode()]);
     }
 
     pub(crate) fn heard_list(&self) -> Vec<Heard> {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use bytes::BytesMut;
 use membership_base::Instant;
 
 use super::Totem;
@@ -93,7 +94,7 @@ impl Totem {
         &mut self,
         header: &Header,
         link: u8,
-        bytes: Vec<u8>,
+        bytes: BytesMut,
     ) -> Result<Opened, Reject> {
         let spare = self.spare.as_ref().ok_or(Reject::Key)?;
         let peer = self.peers.get_mut(&header.sender).ok_or(Reject::Sender)?;

@@ -93,7 +93,7 @@ impl Totem {
     fn ping(&mut self, node: NodeId, link: u8, number: u64, size: usize) {
         let padding = vec![0; size.saturating_sub(self.keyring.overhead() + PING_HEADER)];
         let frame = Frame::Ping(number, padding).encode();
-        let bytes = self.sealed(link, &[node], &frame);
+        let bytes = self.sealer.seal(&self.keyring, node, link, &[&frame]);
         self.effects.push_back(Effect::Probe { to: node, link, bytes });
     }
 

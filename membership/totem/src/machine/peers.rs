@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use membership_base::{Incarnation, Instant, NodeId, PROTOCOL, Versions};
+use smallvec::{SmallVec, smallvec};
 
 use super::heartbeats::TURNS;
 use super::links::Quality;
@@ -27,6 +28,9 @@ const MISSED: u32 = 4;
 /// A link that loses as much is left to others, if they lose less than a quarter of that. A healthy
 /// one does not get there by a single loss.
 const LOSES_MUCH_PER_MILLE: u32 = 200;
+
+/// Numbers of links.
+type Links = SmallVec<[u8; 8]>;
 
 /// What is known about a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,18 +216,18 @@ impl Peer {
     }
 
     /// The links to use for a datagram.
-    pub(crate) fn next_links(&mut self, mode: LinkMode) -> Vec<u8> {
+    pub(crate) fn next_links(&mut self, mode: LinkMode) -> Links {
         let used = self.used_links(mode);
         if mode != LinkMode::RoundRobin || self.is_in_doubt() {
             return used;
         }
         self.turn = self.turn.wrapping_add(1);
-        vec![used[self.turn % used.len()]]
+        smallvec![used[self.turn % used.len()]]
     }
 
     /// Of the links that work both ways, else of those that work towards us, what `mode` says; all if
     /// in doubt. They are in the order of preference.
-    fn used_links(&self, mode: LinkMode) -> Vec<u8> {
+    fn used_links(&self, mode: LinkMode) -> Links {
         if self.is_in_doubt() {
             return self.links().collect();
         }
@@ -233,7 +237,7 @@ impl Peer {
         let first = working().next().filter(|_| mode == LinkMode::Passive);
         let Some(first) = first else { return working().map(|l| l.number).collect() };
         let better = working().filter(|l| l.priority == first.priority && first.is_worse_than(l));
-        vec![better.min_by_key(|l| l.quality.lost_per_mille).unwrap_or(first).number]
+        smallvec![better.min_by_key(|l| l.quality.lost_per_mille).unwrap_or(first).number]
     }
 
     /// Whether none of the links is known to work.

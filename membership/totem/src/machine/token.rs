@@ -254,9 +254,9 @@ impl Totem {
         let by_others = token.sent.saturating_sub(ring.sent).saturating_add(answered);
         let members = ring.members.len();
         let allowance = window.saturating_sub(by_others).max(self.share(members)).min(visit);
-        let mut batch = Vec::new();
+        let (mut batch, room) = (Vec::new(), self.body_max());
         for _ in 0..allowance {
-            let Some(data) = self.next_message(token.ring, token.seq + 1) else { break };
+            let Some(data) = self.next_message(token.ring, token.seq + 1, room) else { break };
             token.seq += 1;
             if let Some(ring) = self.active() {
                 ring.insert(data.clone());
@@ -272,16 +272,16 @@ impl Totem {
         (self.settings.window / members.max(1)).max(1)
     }
 
-    fn next_message(&mut self, ring: RingId, seq: u64) -> Option<Data> {
+    fn next_message(&mut self, ring: RingId, seq: u64, room: usize) -> Option<Data> {
         let origin = self.me;
         if self.phase == Phase::Recovery {
             let forming = self.forming.as_mut()?;
             let old = forming.queue.pop_first()?;
-            let body = Arc::new(self.ring.get(old)?.wrapped());
+            let body = self.ring.get(old)?.wrapped().into();
             return Some(Data { ring, seq, origin, safe: false, recovered: true, body });
         }
-        let (body, safe) = self.outbox.next_body(self.body_max())?;
-        Some(Data { ring, seq, origin, safe, recovered: false, body: Arc::new(body) })
+        let (body, safe) = self.outbox.next_body(room)?;
+        Some(Data { ring, seq, origin, safe, recovered: false, body })
     }
 
     /// `aru` is lowered by any member that received less, and raised again only by the one that
@@ -398,7 +398,6 @@ impl Totem {
         while let Some((body, safe)) = self.outbox.next_body(room) {
             let seq = self.ring.high + 1;
             let (ring, origin) = (self.ring.id, self.me);
-            let body = Arc::new(body);
             self.ring.insert(Data { ring, seq, origin, safe, recovered: false, body });
             self.ring.safe = seq;
             self.deliver_ready();
@@ -478,7 +477,7 @@ impl Totem {
         let Some(mut sent) = self.unconfirmed.take() else { return };
         if sent.at <= self.now {
             // The best link may be the cause: the second and later attempts use all.
-            self.send_bytes(&[sent.to], &sent.bytes, sent.tries > 0);
+            self.send_bytes(&[sent.to], &[&sent.bytes], sent.tries > 0);
             sent.tries += 1;
             self.resent_tokens += 1;
             sent.at = self.now + sent.interval * 2u32.pow(sent.tries.min(RETRANSMIT_DOUBLINGS));

@@ -24,7 +24,7 @@ fn captured_datagrams_of_a_high_incarnation_lock_nobody_out() {
     world.start(NodeId(2));
     let replay = |world: &mut World| {
         for (to, link, bytes) in &captured {
-            world.input(*to, Input::Packet { link: *link, bytes: bytes.clone() });
+            world.input(*to, Input::Packet { link: *link, bytes: bytes[..].into() });
         }
     };
     replay(&mut world);
@@ -81,17 +81,17 @@ proptest::proptest! {
         for _ in 0..6 {
             for bytes in sent(&mut other) {
                 header = bytes[..36].to_vec();
-                machine.handle(now, membership_totem::Input::Packet { link: 0, bytes });
+                machine.handle(now, membership_totem::Input::Packet { link: 0, bytes: bytes[..].into() });
             }
             for bytes in sent(&mut machine) {
-                other.handle(now, membership_totem::Input::Packet { link: 0, bytes });
+                other.handle(now, membership_totem::Input::Packet { link: 0, bytes: bytes[..].into() });
             }
         }
         header[33] = 0x7f;
         header.extend_from_slice(&[1, 0, 0, 0, 0]);
         header.extend_from_slice(&bytes);
-        machine.handle(now, membership_totem::Input::Packet { link: 0, bytes: header });
-        machine.handle(now, membership_totem::Input::Packet { link: 9, bytes });
+        machine.handle(now, membership_totem::Input::Packet { link: 0, bytes: header[..].into() });
+        machine.handle(now, membership_totem::Input::Packet { link: 9, bytes: bytes[..].into() });
         while machine.poll_effect().is_some() {}
     }
 }

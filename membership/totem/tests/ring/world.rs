@@ -388,7 +388,7 @@ impl World {
         self.spoofed += 1;
         bytes[53..61].copy_from_slice(&ring_seq.to_le_bytes());
         bytes[36..40].copy_from_slice(&to.0.to_le_bytes());
-        self.input(to, Input::Packet { link: 0, bytes });
+        self.input(to, Input::Packet { link: 0, bytes: bytes[..].into() });
     }
 
     /// Cuts every path between the two groups, in both directions.
@@ -446,13 +446,13 @@ impl World {
                     node.inbox.push_back((link, bytes));
                 }
             } else {
-                self.input(to, Input::Packet { link, bytes });
+                self.input(to, Input::Packet { link, bytes: bytes[..].into() });
             }
         } else if let Some((_, id)) = timer {
             let node = self.nodes.get_mut(&id).unwrap();
             if node.paused_until.take().is_some() {
                 while let Some((link, bytes)) = self.nodes.get_mut(&id).unwrap().inbox.pop_front() {
-                    self.input(id, Input::Packet { link, bytes });
+                    self.input(id, Input::Packet { link, bytes: bytes[..].into() });
                 }
             }
             self.call(id);

@@ -1,9 +1,9 @@
 //! Carries out the effects of the ring's machine: sends its datagrams, and reports views and
 //! messages.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use membership_base::{Delivered, NodeId, View};
 use membership_conf::agreement;
 use membership_qdevice::wire;
@@ -112,7 +112,7 @@ impl Driver {
         }
     }
 
-    fn transmit(&mut self, to: NodeId, link: u8, bytes: Arc<Vec<u8>>) {
+    fn transmit(&mut self, to: NodeId, link: u8, bytes: Bytes) {
         let Some(target) = self.targets.get(&(to, link)) else { return };
         if let Some(socket) = self.sockets.iter_mut().find(|socket| socket.link == link) {
             socket.push(Outgoing { node: to, to: target.clone(), bytes });

@@ -1,9 +1,9 @@
 //! Carries out the ring's effects, and drives the machines of a host.
 
 use std::hash::Hash;
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cib_store::Version;
 use crm_api::{EventKind, Response};
 use crm_node::Input;
@@ -244,7 +244,7 @@ impl World {
         }
     }
 
-    pub(super) fn transmit(&mut self, from: NodeId, to: NodeId, link: u8, bytes: Arc<Vec<u8>>) {
+    pub(super) fn transmit(&mut self, from: NodeId, to: NodeId, link: u8, bytes: Bytes) {
         self.counts[0] += 1;
         if let Some((dc, source)) = self.faults.cut_off
             && from == dc

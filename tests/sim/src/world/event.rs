@@ -1,7 +1,6 @@
 //! What happens in the world, in the order of time.
 
-use std::sync::Arc;
-
+use bytes::Bytes;
 use cib_store::Version;
 use crm_graph::Transition;
 use crm_node::{AlertCallId, Exit, Input, Question, SecretErrand};
@@ -18,7 +17,7 @@ pub(super) enum What {
     Packet {
         to: NodeId,
         link: u8,
-        bytes: Arc<Vec<u8>>,
+        bytes: Bytes,
     },
     /// A node is told that nobody listens on the port of the second one.
     PortClosed(NodeId, NodeId),

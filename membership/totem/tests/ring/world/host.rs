@@ -112,7 +112,7 @@ impl World {
         if node.due().is_some_and(|at| at <= now) {
             self.call(id);
         } else if let Some((link, bytes)) = node.inbox.pop_front() {
-            self.input(id, Input::Packet { link, bytes });
+            self.input(id, Input::Packet { link, bytes: bytes[..].into() });
         } else {
             *turn = None;
         }
