@@ -1,6 +1,6 @@
 //! A program's connections to the daemon.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, IoSlice};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
 use membership_api::{CS, Hello, Library, MESSAGE_MAX, PROTOCOL, Request, Response, SOCKET};
 use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, getsockopt, send, setsockopt, sockopt};
+use nix::sys::socket::{MsgFlags, getsockopt, send, sendmsg, setsockopt, sockopt};
 use nix::unistd::{getegid, geteuid, getgid, getuid};
 
 use crate::calls::Error;
@@ -22,6 +22,8 @@ use crate::memory::{self, Kept, Part};
 const BUFFER: usize = 2 << 20;
 /// Smaller messages are taken whole or not at all.
 const SMALL: usize = 16 << 10;
+/// A message in more parts is copied into one: the system takes no more than 1024.
+const PARTS_MAX: usize = 1000;
 /// The longest wait for a response.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -31,7 +33,6 @@ struct Requests {
     is_broken: bool,
     /// Whether the program has joined a group.
     has_joined: bool,
-    bytes: Vec<u8>,
 }
 
 /// What a handle stands for.
@@ -71,7 +72,7 @@ impl Channel {
             let _ = setsockopt(&stream, sockopt::SndBuf, &BUFFER);
         }
         let room = getsockopt(&stream, sockopt::SndBuf).unwrap_or(0);
-        let requests = Requests { stream, is_broken: false, has_joined: false, bytes: Vec::new() };
+        let requests = Requests { stream, is_broken: false, has_joined: false };
         Ok(Channel {
             node,
             events,
@@ -133,23 +134,16 @@ impl Channel {
 
     /// Sends a message to the program's group, if there is room for it.
     pub(crate) fn send(&self, parts: &[Part]) -> Result<(), Error> {
-        let mut requests = self.requests();
-        let Requests { stream, has_joined, bytes, .. } = &mut *requests;
-        if !*has_joined {
+        let requests = self.requests();
+        if !requests.has_joined {
             return Err(CS::NotExist.into());
         }
-        bytes.clear();
-        bytes.resize(HEAD, 0);
-        for part in parts {
-            let part = part.bytes()?;
-            if bytes.len() + part.len() > HEAD + MESSAGE_MAX {
-                return Err(CS::TooBig.into());
-            }
-            bytes.extend_from_slice(part);
+        let stream = &requests.stream;
+        let mut parts: Vec<&[u8]> = parts.iter().map(Part::bytes).collect::<Result<_, _>>()?;
+        let length = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
+        if length > MESSAGE_MAX {
+            return Err(CS::TooBig.into());
         }
-        let length = bytes.len() - HEAD;
-        bytes[..HEAD].copy_from_slice(&frame::head(Kind::Message, length));
-        bytes.resize(HEAD + padded(length), 0);
         if length > SMALL {
             // The system counts a little more than the bytes.
             let queued = memory::queued(stream.as_raw_fd());
@@ -157,19 +151,24 @@ impl Channel {
                 return Err(CS::TryAgain.into());
             }
         }
-        let sent = match send(
-            stream.as_raw_fd(),
-            bytes,
-            MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL,
-        ) {
-            Ok(count) => write(stream, &bytes[count..]),
+        let joined;
+        if parts.len() > PARTS_MAX {
+            joined = parts.concat();
+            parts = vec![&joined];
+        }
+        let (head, zeros) = (frame::head(Kind::Message, length), [0; HEAD]);
+        let all = [&head[..]].into_iter().chain(parts).chain([&zeros[..padded(length) - length]]);
+        let mut all: Vec<IoSlice<'_>> = all.map(IoSlice::new).collect();
+        let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
+        match sendmsg::<()>(stream.as_raw_fd(), &all, &[], flags, None) {
+            Ok(count) => {
+                let mut rest = &mut all[..];
+                IoSlice::advance_slices(&mut rest, count);
+                rest.iter().try_for_each(|part| write(stream, part))
+            }
             Err(Errno::EAGAIN | Errno::ENOBUFS | Errno::EINTR) => Err(CS::TryAgain.into()),
             Err(_) => Err(CS::Library.into()),
-        };
-        if bytes.capacity() > BUFFER {
-            *bytes = Vec::new();
         }
-        sent
     }
 
     /// Whether so much waits for the daemon that the program had better wait.

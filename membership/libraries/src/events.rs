@@ -163,13 +163,13 @@ impl Inbox {
                 self.bytes.copy_within(self.start..self.end, 0);
                 (self.start, self.end) = (0, self.end - self.start);
             }
+            // Whatever is read beyond a large message would have to be moved before the next one.
             let size = if manner.greedy { wanted.max(READ) } else { wanted };
             if self.bytes.len() < size {
                 self.bytes.resize(size, 0);
             }
-            let until = if manner.greedy { self.bytes.len() } else { wanted };
             let flags = if manner.waits { MsgFlags::empty() } else { MsgFlags::MSG_DONTWAIT };
-            match recv(stream.as_raw_fd(), &mut self.bytes[self.end..until], flags) {
+            match recv(stream.as_raw_fd(), &mut self.bytes[self.end..size], flags) {
                 Ok(0) => return Err(CS::Library.into()),
                 Ok(count) => self.end += count,
                 Err(Errno::EAGAIN) => return Ok(false),
