@@ -28,6 +28,7 @@
 #![forbid(unsafe_code)]
 
 mod arena;
+mod digest;
 mod machine;
 mod neighbours;
 mod outbox;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use membership_base::NodeId;
 
+use crate::digest;
 use crate::wire::{Data, RingId};
 
 /// Maximum number of messages kept or awaited beyond the oldest one kept; flow control stays far
@@ -31,6 +32,8 @@ pub(crate) struct Ring {
     pub(crate) members: Vec<NodeId>,
     /// Each member's gather generation that led to this ring; joins up to it are stale.
     pub(crate) generations: BTreeMap<NodeId, u64>,
+    /// The version of the protocol that its members use; known from recovery on, before the first message.
+    pub(crate) version: u8,
     messages: VecDeque<Option<Data>>,
     /// The sequence number of `messages[0]`.
     base: u64,
@@ -64,6 +67,7 @@ impl Ring {
             id,
             members,
             generations: BTreeMap::new(),
+            version: 0,
             messages: VecDeque::new(),
             base: 1,
             digest: 0,
@@ -133,7 +137,7 @@ impl Ring {
         self.messages[at] = Some(data);
         while let Some(next) = self.get(self.aru + 1) {
             let before = self.digests.back().copied().unwrap_or(self.digest);
-            let digest = next.digest_after(before);
+            let digest = digest::extend(before, next, self.version);
             self.digests.push_back(digest);
             self.aru += 1;
         }

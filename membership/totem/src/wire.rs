@@ -485,24 +485,6 @@ impl Data {
         Ok(Data { ring, seq, origin, safe: flags & 1 != 0, recovered: flags & 2 != 0, body })
     }
 
-    /// Extends the running digest by this message. It detects differences; it does not protect
-    /// against somebody with the key.
-    pub(crate) fn digest_after(&self, before: u64) -> u64 {
-        let flags = u64::from(self.safe) | u64::from(self.recovered) << 1;
-        let head = [self.seq, u64::from(self.origin.0), flags, self.body.len() as u64];
-        let (words, rest) = self.body.as_chunks::<8>();
-        let mut last = [0; 8];
-        last[..rest.len()].copy_from_slice(rest);
-        let last = (!rest.is_empty()).then_some(&last);
-        let mix = |digest: u64, word: u64| {
-            let mixed = (digest ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            mixed ^ (mixed >> 29)
-        };
-        let before = head.into_iter().fold(before, mix);
-        // Whole words at a time: this is done for every byte on the ring.
-        words.iter().chain(last).fold(before, |digest, word| mix(digest, u64::from_le_bytes(*word)))
-    }
-
     /// The body of a recovery message: this message of the old ring, encoded.
     pub(crate) fn wrapped(&self) -> Vec<u8> {
         [&self.head()[..], &self.body].concat()

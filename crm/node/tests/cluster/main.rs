@@ -733,11 +733,11 @@ fn failure(response: &Response) -> &str {
 #[test]
 fn what_not_all_members_can_read_is_ignored_and_nothing_waits_for_it() {
     let mut cluster = started();
-    cluster.version -= 1;
+    cluster.version = PROTOCOL.lowest - 1;
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
     assert!(!cluster.nodes.values().any(Node::is_synced), "nothing was read");
-    cluster.version += 1;
+    cluster.version = PROTOCOL.highest;
     cluster.view(&[1, 2, 3]);
     cluster.run(2000);
     let before = cluster.planned;

@@ -179,7 +179,9 @@ impl Totem {
         self.enter(Phase::Recovery);
         // No member installs the ring before all have reached this point.
         self.met.extend(infos.iter().map(|info| info.node));
+        let version = self.common_versions(infos).highest;
         let Some(forming) = &mut self.forming else { return };
+        forming.ring.version = version;
         forming.infos = infos.to_vec();
         let mut came: Vec<(NodeId, OldRing)> = Vec::new();
         for info in infos {
@@ -206,7 +208,8 @@ impl Totem {
         let Some(forming) = self.forming.take() else { return };
         assert!(forming.came.contains(&self.me), "we always come along with ourselves");
         let old_version = self.versions.highest;
-        self.use_common_versions(&forming.infos);
+        self.versions = self.common_versions(&forming.infos);
+        self.sealer.announce(self.versions);
         let same = forming.infos.iter().filter_map(|i| i.old.filter(|o| o.ring == self.ring.id));
         let safe = same.map(|o| o.safe).max().unwrap_or(0).max(self.ring.safe);
         let mut old = std::mem::replace(&mut self.ring, forming.ring);

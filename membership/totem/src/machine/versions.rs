@@ -60,12 +60,11 @@ impl Totem {
         self.ring.id.seq == 0 && count >= members
     }
 
-    /// From now on the versions that all members of the new ring have are in use.
-    pub(super) fn use_common_versions(&mut self, members: &[CommitMember]) {
+    /// The versions that all members of a new ring have.
+    pub(super) fn common_versions(&self, members: &[CommitMember]) -> Versions {
         let mut all = members.iter().map(|member| member.versions);
         let common = all.try_fold(self.settings.versions, Versions::common);
         // There is one, as every two members have one.
-        self.versions = common.unwrap_or(self.settings.versions);
-        self.sealer.announce(self.versions);
+        common.unwrap_or(self.settings.versions)
     }
 }

@@ -1,6 +1,7 @@
 //! Members whose releases know different versions of the protocol.
 
 use membership_base::{NodeId, Versions};
+use membership_totem::Guarantee;
 
 use crate::world::{World, ms};
 use crate::{ids, seeds};
@@ -83,5 +84,29 @@ fn of_nodes_without_a_common_version_that_start_together_the_larger_part_forms_a
         world.run_for(ms(3000));
         assert_eq!(ring_of(&world, 1), None);
         assert_eq!(ring_of(&world, 2), Some((ids(2..=3), 2)));
+    }
+}
+
+/// Versions 10 and 11 have different digests of messages, and members compare these.
+#[test]
+fn messages_pass_while_the_version_of_the_ring_changes() {
+    for seed in seeds() {
+        let mut world = World::new(seed, 3);
+        world.tune = |s| s.versions = Versions::new(10, if s.me.0 == 3 { 10 } else { 11 });
+        world.start_all();
+        let talk = |world: &mut World, members: u32, version: u8| {
+            for sender in ids(1..=2).into_iter().cycle().take(100) {
+                world.submit(sender, Guarantee::Safe, 3000);
+                world.run_for(ms(10));
+            }
+            assert_eq!(ring_of(world, 1), Some((ids(1..=members), version)));
+        };
+        talk(&mut world, 3, 10);
+        world.crash(NodeId(3));
+        talk(&mut world, 2, 11);
+        world.start(NodeId(3));
+        talk(&mut world, 3, 10);
+        assert_eq!(world.diverged, 0);
+        world.check();
     }
 }
