@@ -330,7 +330,13 @@ impl Server {
         }
     }
 
+    /// Handles what a program has sent. The ring gets its messages together.
     fn process(&mut self, id: ClientId) {
+        self.take_input(id);
+        self.carry_out();
+    }
+
+    fn take_input(&mut self, id: ClientId) {
         loop {
             let has_room = self.unsent.is_empty() && self.groups.is_open();
             let Some(client) = self.clients.get_mut(&id) else { return };
@@ -349,7 +355,6 @@ impl Server {
                     if sent.is_err() {
                         return self.give_up(id, "it sends messages, but is in no group");
                     }
-                    self.carry_out();
                 }
                 Next::Words(whole, length) => {
                     let request = frame::read(&client.input.peek(HEAD + length)[HEAD..]);
@@ -466,14 +471,10 @@ impl Server {
 
     /// Carries out what the groups want.
     fn carry_out(&mut self) {
+        let has_room = self.unsent.is_empty();
         while let Some(effect) = self.groups.poll_effect() {
             match effect {
-                Effect::Broadcast(bytes) => {
-                    self.unsent.push_back(bytes);
-                    if self.unsent.len() == 1 {
-                        self.send_rest();
-                    }
-                }
+                Effect::Broadcast(bytes) => self.unsent.push_back(bytes),
                 Effect::Message { to, group, from, bytes, start } => {
                     let (node, pid, group) = (from.node.0, from.pid, group.as_bytes().to_vec());
                     let head = Batch { node, pid, group }.encode(bytes.len() - start);
@@ -502,6 +503,9 @@ impl Server {
                 }
             }
         }
+        if has_room {
+            self.send_rest();
+        }
     }
 
     fn tell(&mut self, to: &[ClientId], event: &Event) {
@@ -515,18 +519,11 @@ impl Server {
 
     /// Gives the ring what it has room for.
     fn send_rest(&mut self) {
-        let ring = self.ring.wait();
-        while let Some(bytes) = self.unsent.pop_front() {
-            match ring.submit_to_groups(bytes) {
-                Ok(()) => {}
-                Err((SubmitError::Busy, bytes)) => {
-                    self.unsent.push_front(bytes);
-                    return;
-                }
-                // It has ended, and the daemon with it.
-                Err((SubmitError::Stopped, _)) => {}
-                Err((error, _)) => error!("{error}"),
-            }
+        if !self.unsent.is_empty()
+            && self.ring.wait().submit_to_groups(&mut self.unsent) == Err(SubmitError::Stopped)
+        {
+            // It has ended, and the daemon with it.
+            self.unsent.clear();
         }
     }
 

@@ -10,6 +10,8 @@ use membership_api::frame::{self, HEAD, Kind, padded};
 
 /// How much is read at once, unless a message is larger.
 const READ: usize = 64 << 10;
+/// The same once a program has sent more than that at once.
+const READ_MORE: usize = 512 << 10;
 /// Room that a program keeps which has sent large messages.
 const KEPT: usize = 2 << 20;
 /// How much of what a program has sent becomes one message of the ring, unless a single one is larger.
@@ -118,6 +120,7 @@ impl Input {
     }
 
     fn make_room(&mut self) {
+        let least = if self.end >= READ { READ_MORE } else { READ };
         if self.start > 0 {
             self.bytes.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
@@ -125,7 +128,7 @@ impl Input {
         // All of a large message has to fit; more is only used if there is more to read.
         let head = self.bytes[..self.end].first_chunk::<HEAD>();
         let length = head.and_then(|head| frame::read_head(*head)).map_or(0, |(_, length)| length);
-        let size = READ.max(HEAD + padded(length.min(MESSAGE_MAX)));
+        let size = least.max(HEAD + padded(length.min(MESSAGE_MAX)));
         if size > self.bytes.len() {
             self.bytes.resize(size, 0);
         } else if self.end == 0 && self.bytes.len() > KEPT {
@@ -152,7 +155,7 @@ impl Input {
         }
     }
 
-    /// Whether the last read has brought many messages, and there was room for more.
+    /// Whether the last read has brought many messages, but few bytes.
     pub(crate) fn is_short_stream(&self) -> bool {
         let mut rest = &self.bytes[self.start..self.end];
         let mut skip_message = || match frame::first(rest, MESSAGE_MAX) {
@@ -162,7 +165,7 @@ impl Input {
             }
             _ => false,
         };
-        self.end < self.bytes.len() && (0..STREAM).all(|_| skip_message())
+        self.end < READ && (0..STREAM).all(|_| skip_message())
     }
 
     /// The next `count` bytes.

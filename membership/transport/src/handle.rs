@@ -1,5 +1,6 @@
 //! The interface of the ring for the rest of the process.
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -176,33 +177,37 @@ impl Transport {
         self.me
     }
 
-    /// Sends a message to the process groups on all members, in order, as [`Membership::submit`] does for
-    /// the layers above.
+    /// Sends messages to the process groups on all members, in order, as [`Membership::submit`] does for
+    /// the layers above. The ring's thread is woken once for all of them: it would take the processor from
+    /// the caller after each one otherwise, and send them one by one.
     ///
     /// # Errors
-    /// If it was not accepted, with the message. After [`SubmitError::Busy`], [`Event::GroupsReady`]
-    /// follows once there is room.
-    pub fn submit_to_groups(&self, bytes: Vec<u8>) -> Result<(), (SubmitError, Vec<u8>)> {
-        if self.shared.stopped.load(Ordering::Acquire) {
-            return Err((SubmitError::Stopped, bytes));
-        }
-        if self.shared.waiting.load(Ordering::Acquire) >= GROUPS_MAX {
-            self.shared.groups_want_room.store(true, Ordering::Release);
-            self.shared.ring_bell();
-            return Err((SubmitError::Busy, bytes));
-        }
-        let mail = Mail::Group(bytes);
-        let cost = mail.cost();
-        self.shared.waiting.fetch_add(cost, Ordering::AcqRel);
-        let sent = self.mail.post(mail).map_err(|(refusal, mail)| {
-            let error = SubmitError::from(refusal);
-            self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
-            self.shared.groups_want_room.fetch_or(error == SubmitError::Busy, Ordering::AcqRel);
-            let bytes = if let Mail::Group(bytes) = mail { bytes } else { Vec::new() };
-            (error, bytes)
-        });
+    /// If not all were accepted; the others stay in `queue`. After [`SubmitError::Busy`],
+    /// [`Event::GroupsReady`] follows once there is room.
+    pub fn submit_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
+        let sent = self.post_to_groups(queue);
+        self.shared.groups_want_room.fetch_or(sent == Err(SubmitError::Busy), Ordering::AcqRel);
         self.shared.ring_bell();
         sent
+    }
+
+    fn post_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
+        if self.shared.stopped.load(Ordering::Acquire) {
+            return Err(SubmitError::Stopped);
+        }
+        while self.shared.waiting.load(Ordering::Acquire) < GROUPS_MAX
+            && let Some(bytes) = queue.pop_front()
+        {
+            let mail = Mail::Group(bytes);
+            let cost = mail.cost();
+            self.shared.waiting.fetch_add(cost, Ordering::AcqRel);
+            if let Err((refusal, Mail::Group(bytes))) = self.mail.post(mail) {
+                self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
+                queue.push_front(bytes);
+                return Err(refusal.into());
+            }
+        }
+        if queue.is_empty() { Ok(()) } else { Err(SubmitError::Busy) }
     }
 
     /// Tells all members whether this node has the votes of the quorum device in this ring. Waits
