@@ -46,6 +46,12 @@ pub fn read_head(head: [u8; HEAD]) -> Option<(Kind, usize)> {
     Some((kind, length))
 }
 
+/// How many bytes the frame takes that begins with these, as soon as they tell.
+pub fn size(start: &[u8]) -> Option<usize> {
+    let length = usize::try_from(u32::from_le_bytes(*start.first_chunk()?)).ok()?;
+    Some(padded(length).saturating_add(HEAD))
+}
+
 /// A frame at the beginning of some bytes: its kind, its contents, and how many bytes it takes.
 pub type First<'a> = (Kind, &'a [u8], usize);
 

@@ -81,7 +81,7 @@ impl Client {
 
     /// Whether its requests are read now.
     pub(crate) fn is_heard(&self) -> bool {
-        let is_ready = !self.is_blocked && self.read_after.is_none();
+        let is_ready = !self.input.is_full && self.read_after.is_none();
         is_ready && self.waits.is_none() && self.answers.is_empty()
     }
 

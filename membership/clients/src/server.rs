@@ -320,6 +320,9 @@ impl Server {
             return;
         };
         let Some(stream) = &client.requests else { return };
+        if client.is_blocked {
+            return client.input.read_ahead(stream);
+        }
         match client.input.read(stream) {
             Ok(true) => {
                 let pauses = client.input.is_short_stream();

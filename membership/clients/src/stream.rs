@@ -6,12 +6,12 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use membership_api::MESSAGE_MAX;
-use membership_api::frame::{self, HEAD, Kind, padded};
+use membership_api::frame::{self, HEAD, Kind};
 
 /// How much is read at once, unless a message is larger.
 const READ: usize = 64 << 10;
-/// The same once a program has sent more than that at once.
-const READ_MORE: usize = 512 << 10;
+/// How much is read at once after a read has filled the buffer.
+const READ_MORE: usize = 256 << 10;
 /// Room that a program keeps which has sent large messages.
 const KEPT: usize = 2 << 20;
 /// How much of what a program has sent becomes one message of the ring, unless a single one is larger.
@@ -82,6 +82,8 @@ pub(crate) struct Input {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
+    /// Nothing more is to be read ahead until something has been taken.
+    pub(crate) is_full: bool,
 }
 
 /// What comes next in it.
@@ -99,12 +101,33 @@ pub(crate) enum Next {
 
 impl Input {
     /// Reads what is there. Returns false at its end.
-    pub(crate) fn read(&mut self, mut stream: &UnixStream) -> io::Result<bool> {
+    pub(crate) fn read(&mut self, stream: &UnixStream) -> io::Result<bool> {
         self.make_room();
-        if self.end == self.bytes.len() {
+        self.read_until(stream, self.bytes.len())
+    }
+
+    /// Reads on while what is here has to wait: all of the next frame but its last byte.
+    ///
+    /// A program cannot read its own messages while it writes one that is too large for the connection,
+    /// and that may be what all are waiting for. So it is allowed to finish. The byte that remains tells
+    /// its library not to begin another one.
+    pub(crate) fn read_ahead(&mut self, stream: &UnixStream) {
+        let mut rest = &self.bytes[self.start..self.end];
+        while let Ok(Some((.., whole))) = frame::first(rest, MESSAGE_MAX) {
+            rest = &rest[whole..];
+        }
+        let missing = (next_size(rest) - 1).saturating_sub(rest.len());
+        let until = self.end + missing;
+        self.bytes.resize(until.max(self.bytes.len()), 0);
+        // If the connection has ended, the next ordinary read says so.
+        self.is_full = missing == 0 || !self.read_until(stream, until).unwrap_or(false);
+    }
+
+    fn read_until(&mut self, mut stream: &UnixStream, until: usize) -> io::Result<bool> {
+        if self.end == until {
             return Ok(true);
         }
-        match stream.read(&mut self.bytes[self.end..]) {
+        match stream.read(&mut self.bytes[self.end..until]) {
             Ok(0) => Ok(false),
             Ok(count) => {
                 self.end += count;
@@ -126,9 +149,7 @@ impl Input {
             (self.start, self.end) = (0, self.end - self.start);
         }
         // All of a large message has to fit; more is only used if there is more to read.
-        let head = self.bytes[..self.end].first_chunk::<HEAD>();
-        let length = head.and_then(|head| frame::read_head(*head)).map_or(0, |(_, length)| length);
-        let size = least.max(HEAD + padded(length.min(MESSAGE_MAX)));
+        let size = least.max(next_size(&self.bytes[..self.end]));
         if size > self.bytes.len() {
             self.bytes.resize(size, 0);
         } else if self.end == 0 && self.bytes.len() > KEPT {
@@ -175,11 +196,19 @@ impl Input {
 
     pub(crate) fn skip(&mut self, count: usize) {
         self.start += count;
+        self.is_full = false;
     }
+}
+
+/// The size of the frame that begins there, as far as it is known and allowed.
+fn next_size(bytes: &[u8]) -> usize {
+    frame::size(bytes).unwrap_or(HEAD).min(HEAD + MESSAGE_MAX)
 }
 
 #[cfg(test)]
 mod tests {
+    use membership_api::frame::padded;
+
     use super::*;
 
     fn message(size: usize) -> Vec<u8> {
@@ -213,6 +242,29 @@ mod tests {
         assert!(outgoing.is_empty());
         drop(one);
         assert!(!input.read(&two).unwrap());
+    }
+
+    #[test]
+    fn a_program_that_has_to_wait_can_finish_one_message_however_large() {
+        let (one, two) = UnixStream::pair().unwrap();
+        one.set_nonblocking(true).unwrap();
+        two.set_nonblocking(true).unwrap();
+        let (mut input, mut outgoing) = (Input::default(), Outgoing::default());
+        let (small, large) = (message(8), message(3 << 20));
+        (&one).write_all(&small).unwrap();
+        input.read(&two).unwrap();
+        outgoing.push(Arc::new(large.clone()), 0);
+        while !input.is_full {
+            outgoing.flush(&one).unwrap();
+            input.read_ahead(&two);
+        }
+        assert_eq!(input.end, small.len() + large.len() - 1);
+        assert_eq!(input.next(), Next::Messages(small.len()));
+        input.skip(small.len());
+        assert_eq!(input.next(), Next::Nothing);
+        outgoing.flush(&one).unwrap();
+        input.read(&two).unwrap();
+        assert_eq!(input.next(), Next::Messages(large.len()));
     }
 
     #[test]

@@ -145,7 +145,8 @@ impl Channel {
             return Err(CS::TooBig.into());
         }
         if length > SMALL {
-            // The system counts a little more than the bytes.
+            // The system counts a little more than the bytes. What is too large anyway is begun only when
+            // the daemon has read everything: then it takes this as well, even if it has to wait.
             let queued = memory::queued(stream.as_raw_fd());
             if queued > 0 && queued + length + length / 8 > self.room {
                 return Err(CS::TryAgain.into());

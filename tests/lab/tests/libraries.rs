@@ -145,6 +145,11 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
         left.contains(" -2/") && left.contains(":2"),
         "the process is told that it has left: {left}"
     );
+
+    // A program that reads only when it cannot send, and whose messages do not fit into its connection.
+    let flood = format!("{} rate 1 6000000 0.5 1", folder.path().join("group").display());
+    let said = cluster.sh("node2", &flood).unwrap();
+    assert!(said.starts_with("rate "), "{said}");
 }
 
 #[test]
