@@ -294,8 +294,9 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     assert!(field.ledger().ends_with("start stop "), "{}", field.ledger());
     let is_locked = || field.homes().is_empty();
     field.cluster.stays(Duration::from_secs(3), "the resource is started nowhere", is_locked);
-    // It comes back as the first process of a container, while Pacemaker is still trying to connect.
+    // It comes back as the first process of a container. Pacemaker connects again once it is told to.
     field.start_remote("unshare --pid --fork --mount-proc");
+    field.pacemaker(&format!("crm_resource --refresh -r {REMOTE} && crm_resource --wait"));
     field.wait_on("app", REMOTE);
     assert!(field.ledger().ends_with("stop start "), "{}", field.ledger());
     // Nobody else is there to look after processes that lose their parents.
