@@ -25,9 +25,9 @@ pub(crate) struct Client {
     pub(crate) name: String,
     /// How many requests it has made. Messages for a group are none.
     pub(crate) asked: u64,
-    pub(crate) events: UnixStream,
+    pub(crate) events: Arc<UnixStream>,
     /// Once it has made its second connection.
-    pub(crate) requests: Option<UnixStream>,
+    pub(crate) requests: Option<Arc<UnixStream>>,
     pub(crate) input: Input,
     out: Outgoing,
     answers: Outgoing,
@@ -47,7 +47,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(events: UnixStream, peer: Peer, library: Library) -> Client {
+    pub(crate) fn new(events: Arc<UnixStream>, peer: Peer, library: Library) -> Client {
         // Without the permission for it, more of what waits is in this process.
         if setsockopt(&events, sockopt::SndBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&events, sockopt::SndBuf, &BUFFER);
@@ -96,15 +96,21 @@ impl Client {
         self.answers.push(Arc::new(frame::words(response)), 0);
     }
 
-    /// Writes what can be written. A program that has ended may have sent something before, so only the
-    /// end of that ends its connection.
-    pub(crate) fn flush(&mut self) {
+    /// Writes the events that can be written, and returns whether nothing is left to do. A program that has
+    /// ended may have sent something before, so only the end of that ends its connection.
+    pub(crate) fn flush_events(&mut self) -> bool {
         if !self.has_ended && self.out.flush(&self.events).is_err() {
             self.has_ended = true;
         }
         if self.has_ended {
             self.out = Outgoing::default();
         }
+        self.out.is_empty() && !self.has_ended
+    }
+
+    /// Writes what can be written.
+    pub(crate) fn flush(&mut self) {
+        self.flush_events();
         if let Some(stream) = &self.requests
             && self.answers.flush(stream).is_err()
         {

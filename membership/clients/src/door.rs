@@ -42,7 +42,7 @@ impl Listed {
 
 /// The socket, and who may use it.
 pub(crate) struct Door {
-    pub(crate) listener: UnixListener,
+    pub(crate) listener: Arc<UnixListener>,
     /// The user data base may be slow or hang, so others than root are looked up on another thread.
     unknown: SyncSender<(UnixStream, Peer)>,
     listed: Arc<Mutex<Vec<Listed>>>,
@@ -64,7 +64,7 @@ impl Door {
         let known = Arc::clone(&listed);
         let look_up = move || look_up(&waiting, &known, &folder, &admitted);
         thread::Builder::new().name("libraries-users".to_owned()).spawn(look_up)?;
-        Ok(Door { listener, unknown, listed })
+        Ok(Door { listener: Arc::new(listener), unknown, listed })
     }
 
     pub(crate) fn configured(&self, config: &Config) {

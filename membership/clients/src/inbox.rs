@@ -1,7 +1,6 @@
 //! The queue from other threads, above all the ring's, to the server's.
 
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
@@ -56,7 +55,7 @@ pub(crate) struct Peer {
 }
 
 struct Shared {
-    bell: EventFd,
+    bell: Arc<EventFd>,
     /// Nobody looks into the queue before the bell rings.
     sleeps: AtomicBool,
     bytes: AtomicUsize,
@@ -78,7 +77,7 @@ pub(crate) struct Receiver {
 pub(crate) fn channel() -> io::Result<(Sender, Receiver)> {
     let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
     let shared = Arc::new(Shared {
-        bell: EventFd::from_value_and_flags(0, flags)?,
+        bell: Arc::new(EventFd::from_value_and_flags(0, flags)?),
         sleeps: AtomicBool::new(false),
         bytes: AtomicUsize::new(0),
         has_gap: AtomicBool::new(false),
@@ -92,6 +91,10 @@ impl Sender {
     pub(crate) fn send(&self, incoming: Incoming) {
         // The server ends only with the daemon.
         let _ = self.queue.send(incoming);
+        self.wake();
+    }
+
+    pub(crate) fn wake(&self) {
         // The other side says that it sleeps, and then looks once more.
         fence(Ordering::SeqCst);
         if self.shared.sleeps.swap(false, Ordering::AcqRel) {
@@ -132,8 +135,17 @@ impl Receiver {
     pub(crate) fn sleeps(&mut self) -> bool {
         self.shared.sleeps.store(true, Ordering::Release);
         fence(Ordering::SeqCst);
+        self.is_empty()
+    }
+
+    pub(crate) fn is_empty(&mut self) -> bool {
         self.next = self.next.take().or_else(|| self.queue.try_recv().ok());
         self.next.is_none()
+    }
+
+    /// Whether nothing was there, and nothing has been sent since.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.next.is_none() && self.shared.sleeps.load(Ordering::Acquire)
     }
 
     pub(crate) fn wakes(&mut self, has_rung: bool) {
@@ -143,8 +155,8 @@ impl Receiver {
         }
     }
 
-    pub(crate) fn bell(&self) -> BorrowedFd<'_> {
-        self.shared.bell.as_fd()
+    pub(crate) fn bell(&self) -> Arc<EventFd> {
+        self.shared.bell.clone()
     }
 }
 
@@ -167,8 +179,9 @@ mod tests {
         );
         assert!(matches!(receiver.next(), Some(Incoming::Gap)));
         assert!(matches!(receiver.next(), Some(Incoming::Delivered(d)) if d.bytes == [1; 8]));
-        assert!(receiver.next().is_none() && receiver.sleeps());
+        assert!(receiver.next().is_none() && receiver.sleeps() && receiver.is_idle());
         sender.deliver(delivered(vec![0; 8]));
-        assert!(!receiver.sleeps(), "there is room again");
+        assert!(!receiver.is_idle());
+        assert!(!receiver.sleeps() && !receiver.is_idle(), "there is room again");
     }
 }

@@ -2,9 +2,10 @@
 //! control of the daemon.
 //!
 //! It has a thread of its own, which never waits for a program, and which the ring's thread never waits
-//! for: that one only puts events into a queue ([`Clients`]). What many small messages cost is saved by
+//! for: that one puts events into a queue ([`Clients`]). What many small messages cost is saved by
 //! taking them together. All that a program has written is read at once, goes over the ring as one
-//! message, and is written to the other programs as it came.
+//! message, and is written to the other programs as it came. Only a single message is written by the ring's
+//! thread itself, as far as that is possible at once: it would take longer to wake this one.
 
 #![forbid(unsafe_code)]
 
@@ -19,16 +20,20 @@ mod stream;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
+use std::time::{Duration, Instant};
 
-use membership_base::NodeId;
+use membership_base::{Delivered, NodeId};
 use membership_conf::Config;
 use membership_cpg::RingId;
 use membership_transport::{Event, Transport};
 
 use inbox::{Incoming, Sender};
-use server::Server;
+use server::{SINGLE_MAX, Server};
+
+/// A message is a single one if none has come for so long before it.
+const SINGLE_AFTER: Duration = Duration::from_millis(1);
 
 /// What programs want of the daemon.
 pub enum Order {
@@ -45,6 +50,9 @@ pub enum Order {
 pub struct Clients {
     sender: Sender,
     ring: Arc<OnceLock<Transport>>,
+    server: Arc<Mutex<Server>>,
+    /// When the last message for the groups was delivered.
+    last: Instant,
 }
 
 impl Clients {
@@ -66,8 +74,10 @@ impl Clients {
         let mut server = Server::new(me, ring.clone(), door, (sender.clone(), inbox), orders)?;
         server.configured(config);
         server.device_configured(config);
-        thread::Builder::new().name("libraries".to_owned()).spawn(move || server.run())?;
-        Ok(Clients { sender, ring })
+        let server = Arc::new(Mutex::new(server));
+        let shared = server.clone();
+        thread::Builder::new().name("libraries".to_owned()).spawn(move || Server::run(&shared))?;
+        Ok(Clients { sender, ring, server, last: Instant::now() })
     }
 
     /// The ring, as soon as it runs.
@@ -82,7 +92,7 @@ impl Clients {
         &self,
         mut rest: impl FnMut(Event) + Send + 'static,
     ) -> Box<dyn FnMut(Event) + Send> {
-        let clients = self.clone();
+        let mut clients = self.clone();
         Box::new(move |event| {
             if let Some(event) = clients.take(event) {
                 rest(event);
@@ -90,7 +100,21 @@ impl Clients {
         })
     }
 
-    fn take(&self, event: Event) -> Option<Event> {
+    fn deliver(&mut self, delivered: Delivered) {
+        let is_single = self.last.elapsed() >= SINGLE_AFTER
+            && delivered.bytes.len() <= SINGLE_MAX
+            && membership_cpg::is_data(&delivered.bytes);
+        let rest = match is_single.then(|| self.server.try_lock()) {
+            Some(Ok(mut server)) => server.pass_at_once(delivered),
+            _ => Some(delivered),
+        };
+        if let Some(delivered) = rest {
+            self.sender.deliver(delivered);
+        }
+        self.last = Instant::now();
+    }
+
+    fn take(&mut self, event: Event) -> Option<Event> {
         match &event {
             Event::View(view) => {
                 let (quorate, members) = (view.quorate, view.members.clone());
@@ -106,7 +130,7 @@ impl Clients {
                 let ring = RingId { node: ring.node, seq: ring.seq };
                 self.sender.send(Incoming::Members { ring, members, together });
             }
-            Event::Group(delivered) => self.sender.deliver(delivered),
+            Event::Group(delivered) => self.deliver(delivered),
             Event::GroupsReady => self.sender.send(Incoming::Room),
             other => return Some(other),
         }

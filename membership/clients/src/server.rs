@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use membership_api::frame::{self, Batch, HEAD};
 use membership_api::{CS, Event, Hello, Library, PROTOCOL, Response};
-use membership_base::NodeId;
+use membership_base::{Delivered, NodeId};
 use membership_cpg::{ClientId, Effect, Groups, RingId};
 use membership_qdevice::external::External;
 use membership_transport::{Status, SubmitError, Transport};
@@ -39,10 +39,13 @@ const GREETING: Duration = Duration::from_secs(10);
 const STREAM_PAUSE: Duration = Duration::from_micros(900);
 /// Bytes from the ring that are handled before programs get theirs.
 const ROUND: usize = 1 << 20;
+/// The largest message that the ring's thread may write to programs itself, and to how many of them.
+pub(crate) const SINGLE_MAX: usize = 128 << 10;
+const RECEIVERS_MAX: usize = 8;
 
 /// A connection that has not said what it is for.
 struct Stranger {
-    stream: UnixStream,
+    stream: Arc<UnixStream>,
     peer: Peer,
     input: Input,
     since: Instant,
@@ -69,6 +72,32 @@ enum Ready {
     Requests(ClientId),
 }
 
+/// Connections to wait for, and for how long.
+struct Watch {
+    all: Vec<(Ready, Arc<dyn AsFd>, PollFlags)>,
+    timeout: PollTimeout,
+}
+
+impl Watch {
+    /// Waits until something has happened.
+    fn wait(self) -> Vec<Ready> {
+        let mut fds: Vec<_> =
+            self.all.iter().map(|(_, fd, flags)| PollFd::new(fd.as_fd(), *flags)).collect();
+        // After an interruption nothing is ready.
+        let happened: Vec<PollFlags> = match poll(&mut fds, self.timeout).unwrap_or(0) {
+            0 => Vec::new(),
+            _ => fds.iter().map(|fd| fd.revents().unwrap_or(PollFlags::empty())).collect(),
+        };
+        let ready = self.all.into_iter().zip(happened).filter(|(_, flags)| !flags.is_empty());
+        let closed = PollFlags::POLLHUP | PollFlags::POLLERR | PollFlags::POLLNVAL;
+        let ready = ready.map(|((who, ..), flags)| match who {
+            Ready::Events(id, _) => Ready::Events(id, !flags.intersects(closed)),
+            who => who,
+        });
+        ready.collect()
+    }
+}
+
 pub(crate) struct Server {
     me: NodeId,
     ring: Arc<OnceLock<Transport>>,
@@ -80,6 +109,8 @@ pub(crate) struct Server {
     groups: Groups,
     /// What the ring had no room for, in order.
     unsent: VecDeque<Vec<u8>>,
+    /// The ring was given something, and has yet to be woken.
+    has_sent: bool,
     strangers: Vec<Stranger>,
     clients: BTreeMap<ClientId, Client>,
     /// The number of the last program.
@@ -116,6 +147,7 @@ impl Server {
             began: Instant::now(),
             groups: Groups::new(me),
             unsent: VecDeque::new(),
+            has_sent: false,
             strangers: Vec::new(),
             clients: BTreeMap::new(),
             last: 0,
@@ -130,41 +162,75 @@ impl Server {
         })
     }
 
-    pub(crate) fn run(mut self) {
+    /// The thread's loop. The server is not locked while it waits.
+    pub(crate) fn run(server: &Mutex<Server>) {
+        let mut ready = Vec::new();
         loop {
-            for ready in self.wait() {
-                match ready {
-                    Ready::Bell => {}
-                    Ready::Door => {
-                        while self.strangers.len() < STRANGERS_MAX
-                            && let Some((stream, peer)) = self.door.accept()
-                        {
-                            self.welcome(stream, peer);
-                        }
-                    }
-                    Ready::Stranger(at) => self.greet(at),
-                    Ready::Events(id, false) => {
-                        if let Some(client) = self.clients.get_mut(&id) {
-                            client.has_ended = true;
-                            if client.requests.is_none() {
-                                self.part(id);
-                            }
-                        }
-                    }
-                    Ready::Events(..) => {}
-                    Ready::Requests(id) => self.hear(id),
-                }
-            }
-            self.strangers.retain(|stranger| stranger.since.elapsed() < GREETING);
-            self.take_events();
-            self.unblock();
-            self.handle_timeouts();
-            while let Some(id) = self.woken.pop() {
-                self.process(id);
-            }
-            self.pass_votes();
-            self.flush();
+            let mut locked = server.lock().unwrap_or_else(PoisonError::into_inner);
+            locked.round(ready);
+            let watch = locked.watch();
+            let ring = std::mem::take(&mut locked.has_sent).then(|| locked.ring.wait().clone());
+            drop(locked);
+            // The ring's thread may take this processor, and should find the server unlocked.
+            ring.inspect(Transport::wake);
+            ready = watch.wait();
         }
+    }
+
+    fn round(&mut self, ready: Vec<Ready>) {
+        self.inbox.wakes(matches!(ready.first(), Some(Ready::Bell)));
+        for ready in ready {
+            match ready {
+                Ready::Bell => {}
+                Ready::Door => {
+                    while self.strangers.len() < STRANGERS_MAX
+                        && let Some((stream, peer)) = self.door.accept()
+                    {
+                        self.welcome(stream, peer);
+                    }
+                }
+                Ready::Stranger(at) => self.greet(at),
+                Ready::Events(id, false) => {
+                    if let Some(client) = self.clients.get_mut(&id) {
+                        client.has_ended = true;
+                        if client.requests.is_none() {
+                            self.part(id);
+                        }
+                    }
+                }
+                Ready::Events(..) => {}
+                Ready::Requests(id) => self.hear(id),
+            }
+        }
+        self.strangers.retain(|stranger| stranger.since.elapsed() < GREETING);
+        self.take_events();
+        self.unblock();
+        self.handle_timeouts();
+        while let Some(id) = self.woken.pop() {
+            self.process(id);
+        }
+        self.pass_votes();
+        self.flush();
+    }
+
+    /// Writes a program's message to its receivers on the caller's thread, without waiting for them. Returns
+    /// the message if earlier events have yet to be handled or written, or too many may receive it.
+    pub(crate) fn pass_at_once(&mut self, delivered: Delivered) -> Option<Delivered> {
+        let receivers = self.clients.values().filter(|c| c.library == Library::Cpg).count();
+        let is_waiting = self.clients.values().any(|client| client.backlog() > 0);
+        if receivers > RECEIVERS_MAX || is_waiting || !self.inbox.is_idle() {
+            return Some(delivered);
+        }
+        self.groups.delivered(delivered);
+        self.carry_out();
+        let mut is_done = true;
+        for client in self.clients.values_mut() {
+            is_done &= client.flush_events();
+        }
+        if !is_done {
+            self.sender.wake();
+        }
+        None
     }
 
     /// The time for the machines.
@@ -187,54 +253,35 @@ impl Server {
         })
     }
 
-    /// Waits until something has happened.
-    fn wait(&mut self) -> Vec<Ready> {
+    /// What to wait for.
+    fn watch(&mut self) -> Watch {
         let timeout = if self.inbox.sleeps() { self.timeout() } else { PollTimeout::ZERO };
         let (read, write) = (PollFlags::POLLIN, PollFlags::POLLOUT);
-        let mut who = vec![Ready::Bell];
-        let mut fds = vec![PollFd::new(self.inbox.bell(), read)];
+        let mut watch = Watch { timeout, all: vec![(Ready::Bell, self.inbox.bell(), read)] };
         if self.strangers.len() < STRANGERS_MAX {
-            who.push(Ready::Door);
-            fds.push(PollFd::new(self.door.listener.as_fd(), read));
+            watch.all.push((Ready::Door, self.door.listener.clone(), read));
         }
         for (at, stranger) in self.strangers.iter().enumerate().rev() {
-            who.push(Ready::Stranger(at));
-            fds.push(PollFd::new(stranger.stream.as_fd(), read));
+            watch.all.push((Ready::Stranger(at), stranger.stream.clone(), read));
         }
         for (id, client) in &self.clients {
             let (events, answers) = client.wants_room();
             if !client.has_ended {
-                who.push(Ready::Events(*id, true));
                 let flags = if events { write } else { PollFlags::empty() };
-                fds.push(PollFd::new(client.events.as_fd(), flags));
+                watch.all.push((Ready::Events(*id, true), client.events.clone(), flags));
             }
             let mut flags = PollFlags::empty();
             flags.set(read, client.is_heard());
             flags.set(write, answers);
             if let Some(stream) = client.requests.as_ref().filter(|_| !flags.is_empty()) {
-                who.push(Ready::Requests(*id));
-                fds.push(PollFd::new(stream.as_fd(), flags));
+                watch.all.push((Ready::Requests(*id), stream.clone(), flags));
             }
         }
-        // After an interruption nothing is ready.
-        let count = poll(&mut fds, timeout).unwrap_or(0);
-        let happened: Vec<PollFlags> = match count {
-            0 => Vec::new(),
-            _ => fds.iter().map(|fd| fd.revents().unwrap_or(PollFlags::empty())).collect(),
-        };
-        drop(fds);
-        self.inbox.wakes(happened.first().is_some_and(|flags| !flags.is_empty()));
-        let ready = who.into_iter().zip(happened).filter(|(_, flags)| !flags.is_empty());
-        let closed = PollFlags::POLLHUP | PollFlags::POLLERR | PollFlags::POLLNVAL;
-        let ready = ready.map(|(who, flags)| match who {
-            Ready::Events(id, _) => Ready::Events(id, !flags.intersects(closed)),
-            who => who,
-        });
-        ready.collect()
+        watch
     }
 
     fn welcome(&mut self, stream: UnixStream, peer: Peer) {
-        let since = Instant::now();
+        let (stream, since) = (Arc::new(stream), Instant::now());
         self.strangers.push(Stranger { stream, peer, input: Input::default(), since });
     }
 
@@ -271,7 +318,7 @@ impl Server {
         }
     }
 
-    fn connect(&mut self, stream: UnixStream, peer: Peer, library: Library) {
+    fn connect(&mut self, stream: Arc<UnixStream>, peer: Peer, library: Library) {
         let others = self.clients.values().filter(|client| client.peer.uid != 0).count();
         let is_full = peer.uid != 0 && others >= CLIENTS_MAX.1;
         if is_full || self.clients.len() >= CLIENTS_MAX.0 {
@@ -522,11 +569,19 @@ impl Server {
 
     /// Gives the ring what it has room for.
     fn send_rest(&mut self) {
-        if !self.unsent.is_empty()
-            && self.ring.wait().submit_to_groups(&mut self.unsent) == Err(SubmitError::Stopped)
-        {
+        if self.unsent.is_empty() {
+            return;
+        }
+        let is_single = self.unsent.len() == 1 && self.unsent[0].len() <= SINGLE_MAX;
+        let ring = self.ring.wait();
+        if ring.submit_to_groups(&mut self.unsent) == Err(SubmitError::Stopped) {
             // It has ended, and the daemon with it.
             self.unsent.clear();
+        }
+        // A stream keeps the ring busy while this thread does the rest.
+        self.has_sent = is_single && self.inbox.is_empty();
+        if !self.has_sent {
+            ring.wake();
         }
     }
 

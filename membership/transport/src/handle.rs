@@ -178,8 +178,7 @@ impl Transport {
     }
 
     /// Sends messages to the process groups on all members, in order, as [`Membership::submit`] does for
-    /// the layers above. The ring's thread is woken once for all of them: it would take the processor from
-    /// the caller after each one otherwise, and send them one by one.
+    /// the layers above. [`Transport::wake`] has to follow, whatever the result.
     ///
     /// # Errors
     /// If not all were accepted; the others stay in `queue`. After [`SubmitError::Busy`],
@@ -187,8 +186,13 @@ impl Transport {
     pub fn submit_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
         let sent = self.post_to_groups(queue);
         self.shared.groups_want_room.fetch_or(sent == Err(SubmitError::Busy), Ordering::AcqRel);
-        self.shared.ring_bell();
         sent
+    }
+
+    /// Wakes the ring's thread for what was submitted to the groups. It may take the processor from the caller,
+    /// so that should have submitted all that it has.
+    pub fn wake(&self) {
+        self.shared.ring_bell();
     }
 
     fn post_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
