@@ -63,8 +63,6 @@ struct Facts {
     on_corosync: bool,
     /// Whether the witness is left to `corosync-qdevice`.
     has_external_device: bool,
-    /// Whether a node that has just started can get quorum from voters that have no CIB.
-    starts_by_voters: bool,
     /// Whether watchdogs are the only fence devices.
     has_only_watchdogs: bool,
     /// Whether firewalld lets the other nodes in.
@@ -216,15 +214,6 @@ fn examine(facts: &Facts) -> Vec<Finding> {
              'external: yes' in corosync.conf",
         );
     }
-    if facts.on_corosync && facts.starts_by_voters {
-        add(
-            Severity::Warning,
-            "with a witness or a machine that only votes, Corosync may give quorum to a node that was \
-             fenced and has restarted: what was changed in the CIB without that node would be lost"
-                .to_owned(),
-            "set 'wait_for_all: 1' in the section quorum of corosync.conf",
-        );
-    }
     for (disk, paths) in &facts.disks {
         if let Some((what, remedy)) = disk_paths(disk, *paths, facts.has_multipathd) {
             add(Severity::Warning, what, remedy);
@@ -371,15 +360,6 @@ mod tests {
         let (severity, what) = only(Facts { has_external_device: true, ..by_watchdogs() });
         assert_eq!(severity, Severity::Warning);
         assert!(what.starts_with("only watchdogs fence"), "{what}");
-    }
-
-    #[test]
-    fn corosync_with_a_witness_has_to_wait_for_all() {
-        let with_witness = || Facts { starts_by_voters: true, ..fine() };
-        assert_eq!(examine(&with_witness()), [], "on our ring, such a node waits anyway");
-        let (severity, what) = only(Facts { on_corosync: true, ..with_witness() });
-        assert_eq!(severity, Severity::Warning);
-        assert!(what.contains("Corosync may give quorum to a node that was fenced"), "{what}");
     }
 
     #[test]

@@ -8,6 +8,10 @@
 //!
 //! A process never joins the group twice. Hence the ring and the members identify a change, and a
 //! state that belongs to an earlier one cannot be taken for a newer.
+//!
+//! Corosync counts the votes of hosts, whether a daemon runs there or not, and those of a quorum device.
+//! With them, daemons that have just started could continue with an old CIB. So if all members are new,
+//! they have no quorum until enough others have joined, whatever Corosync says.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -57,8 +61,8 @@ pub enum Input {
         /// Those that have left it.
         left: Vec<Process>,
     },
-    /// Corosync has formed another ring.
-    Ring(Ring),
+    /// Corosync has formed another ring, with these nodes.
+    Ring(Ring, Vec<NodeId>),
     /// Corosync's verdict on quorum.
     Quorum {
         /// The ring that it is about.
@@ -82,6 +86,10 @@ pub enum Input {
     },
     /// Corosync has read its configuration again.
     Reloaded,
+    /// This node has learned what the members of the view with this number did without it.
+    Synced(u64),
+    /// The operator says not to wait for other nodes.
+    Unblocked,
 }
 
 /// What is to be done.
@@ -123,6 +131,30 @@ enum Message {
     Exclude(Process),
     /// Corosync's configuration has changed.
     Reloaded,
+    /// The operator has ended the members' wait. Never sent while one has only version 10, as that does
+    /// not wait.
+    GoOn,
+}
+
+/// Follows the state of a member that would wait. Version 10 ignores it.
+const WAITS: u8 = 1;
+
+impl Message {
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = postcard::to_allocvec(self).expect("all of these types can be encoded");
+        if matches!(self, Message::State { state, .. } if state.waits) {
+            bytes.push(WAITS);
+        }
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Message> {
+        let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
+        if let Message::State { state, .. } = &mut message {
+            state.waits = rest.first() == Some(&WAITS);
+        }
+        Some(message)
+    }
 }
 
 /// What identifies a change of the group.
@@ -139,6 +171,9 @@ struct State {
     versions: Versions,
     /// Its verdict on quorum in this ring, if it has one yet.
     quorate: Option<bool>,
+    /// It is new, and by its own configuration too few are here to go on.
+    #[serde(skip)]
+    waits: bool,
 }
 
 /// A payload that is held back.
@@ -152,9 +187,14 @@ struct Held {
 pub struct Group {
     me: Process,
     versions: Versions,
+    rules: Rules,
     votes: Votequorum,
-    /// See [`quorum_is_sole`].
-    quorum_is_sole: bool,
+    /// This process has yet to learn what the cluster did before it started.
+    is_new: bool,
+    /// The members of the view are all new, and wait for others.
+    waits: bool,
+    /// The nodes in Corosync's ring, with or without a daemon.
+    hosts: Vec<NodeId>,
     /// The ring and the members now, without those that were excluded.
     now: Change,
     excluded: BTreeSet<Process>,
@@ -192,8 +232,11 @@ impl Group {
         Group {
             me,
             versions,
-            quorum_is_sole: quorum_is_sole(&rules),
-            votes: Votequorum::new(rules),
+            votes: Votequorum::new(rules.clone()),
+            rules,
+            is_new: true,
+            waits: false,
+            hosts: Vec::new(),
             now: Change::default(),
             excluded: BTreeSet::new(),
             view: View::default(),
@@ -228,6 +271,11 @@ impl Group {
         self.now.ring
     }
 
+    /// Whether the members have all just started, and have no quorum until others join.
+    pub fn is_waiting(&self) -> bool {
+        self.waits
+    }
+
     /// Bytes that were submitted and not yet delivered here.
     pub fn backlog(&self) -> usize {
         self.outbox_bytes + self.under_way_bytes
@@ -235,16 +283,16 @@ impl Group {
 
     /// Other votes are configured.
     pub fn configure(&mut self, rules: Rules) {
-        self.quorum_is_sole = quorum_is_sole(&rules);
-        self.votes = Votequorum::new(rules);
+        self.votes = Votequorum::new(rules.clone());
+        self.rules = rules;
     }
 
     /// Takes an input.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Members { members, left } => self.members_changed(members, &left),
-            Input::Ring(ring) => {
-                self.now.ring = ring;
+            Input::Ring(ring, hosts) => {
+                (self.now.ring, self.hosts) = (ring, hosts);
                 self.changed();
             }
             Input::Quorum { ring, quorate } => {
@@ -258,6 +306,14 @@ impl Group {
                 self.pump();
             }
             Input::Reloaded => self.send(&Message::Reloaded),
+            Input::Synced(view) => {
+                // Members without quorum, and those of a transitional view, may all be new.
+                self.is_new &= view != self.view.id || !self.view.quorate || self.forming;
+            }
+            Input::Unblocked => {
+                self.is_new = false;
+                self.end_wait();
+            }
         }
     }
 
@@ -279,8 +335,7 @@ impl Group {
     }
 
     fn send(&mut self, message: &Message) {
-        let bytes = postcard::to_allocvec(message).expect("all of these types can be encoded");
-        self.effects.push_back(Effect::Send(bytes));
+        self.effects.push_back(Effect::Send(message.encode()));
     }
 
     fn members_changed(&mut self, members: BTreeSet<Process>, left: &[Process]) {
@@ -311,6 +366,7 @@ impl Group {
                 last: self.view.id,
                 versions: self.versions,
                 quorate: quorate.map(|(_, quorate)| quorate),
+                waits: self.is_new && self.are_too_few(),
             };
             self.send(&Message::State { change: self.now.clone(), state });
         }
@@ -349,7 +405,7 @@ impl Group {
             return;
         }
         self.missed.insert(from, 0);
-        let Ok(message) = postcard::from_bytes(bytes) else {
+        let Some(message) = Message::decode(bytes) else {
             tracing::error!(node = %from.node, "an unreadable message in the group of the daemons");
             return;
         };
@@ -387,6 +443,12 @@ impl Group {
             Message::Beat => {}
             Message::Exclude(process) => self.exclude(from, process),
             Message::Reloaded => self.effects.push_back(Effect::Configure),
+            // The sender repeats it in the next view, if that is necessary.
+            Message::GoOn if self.forming => {}
+            Message::GoOn => {
+                self.is_new &= !std::mem::take(&mut self.waits);
+                self.count_again();
+            }
         }
         self.pump();
     }
@@ -414,8 +476,8 @@ impl Group {
             self.effects.push_back(Effect::Excluded(reason));
             return;
         }
-        let is_new = self.now.members.remove(&process);
-        if is_new {
+        let was_member = self.now.members.remove(&process);
+        if was_member {
             tracing::warn!(
                 "the daemon on node {} has not responded for {BEATS_MISSED_MAX} s, although Corosync runs \
                  there: the others continue without it",
@@ -425,7 +487,7 @@ impl Group {
             self.transitional.remove(&process);
         }
         // A member that has joined since did not know that it was excluded, and needs the states again.
-        if is_new || self.forming {
+        if was_member || self.forming {
             self.changed();
         }
     }
@@ -442,7 +504,8 @@ impl Group {
         let Some(version) = self.common_version() else { return };
         let last = self.states.values().map(|state| state.last).max().unwrap_or_default();
         let transitional = std::mem::replace(&mut self.transitional, self.now.members.clone());
-        let quorate = self.verdicts.values().all(|quorate| *quorate);
+        self.waits = self.states.values().all(|state| state.waits);
+        let quorate = self.judge();
         let exclusive = self.votes.is_exclusive(&members);
         let met = std::mem::take(&mut self.met).into_iter();
         let met = met.filter(|node| !members.contains(node)).collect();
@@ -453,12 +516,48 @@ impl Group {
             id: self.now.ring.seq.max(last + 1),
             quorate,
             exclusive,
-            sole: exclusive || (quorate && self.quorum_is_sole),
+            sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
             transitional_members: nodes(&transitional),
             members,
             met,
             version,
         });
+        self.end_wait();
+    }
+
+    /// Whether the members have to wait for others if they are all new.
+    fn are_too_few(&self) -> bool {
+        let Rules { votes, votes_only, two_node, wait_for_all, .. } = &self.rules;
+        let members = nodes(&self.now.members);
+        let is_here = |node: &NodeId| members.contains(node) || votes_only.contains(node);
+        if votes.keys().all(is_here) || !wait_for_all && self.votes.is_exclusive(&members) {
+            return false;
+        }
+        // If a minority has quorum by its own votes, the operator has asked for that.
+        self.rules.waits() || !two_node && !self.hosts.iter().all(is_here)
+    }
+
+    /// Ends the wait of all members, if the operator has ended it here.
+    fn end_wait(&mut self) {
+        if self.waits && !self.forming && !self.is_new {
+            self.send(&Message::GoOn);
+        }
+    }
+
+    /// Whether the members have quorum. Warns if only their wait withholds it.
+    fn judge(&mut self) -> bool {
+        let has_votes = self.verdicts.values().all(|quorate| *quorate);
+        if has_votes && self.waits && self.is_new {
+            tracing::warn!(
+                "Corosync has quorum, but this daemon has just started and waits for those on other \
+                 nodes, which may have a newer CIB: start them, or run 'systole quorum unblock' if \
+                 they are certainly off"
+            );
+        }
+        let quorate = has_votes && !self.waits;
+        // A member that goes on alone has nobody to learn from.
+        self.is_new &= !quorate || self.now.members.len() > 1;
+        quorate
     }
 
     /// The newest version of the protocol that all members can use. Whoever cannot talk to the member
@@ -489,14 +588,14 @@ impl Group {
         if self.forming {
             return self.install();
         }
-        let quorate = self.verdicts.values().all(|quorate| *quorate);
+        let quorate = self.judge();
         if quorate != self.view.quorate {
             let members = self.view.members.clone();
             let exclusive = self.view.exclusive;
             self.announce(View {
                 id: self.view.id + 1,
                 quorate,
-                sole: exclusive || (quorate && self.quorum_is_sole),
+                sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
                 transitional_members: members,
                 met: Vec::new(),
                 ..self.view.clone()
@@ -575,7 +674,7 @@ impl Group {
 
 /// Whether Corosync's quorum proves that no other partition has it, where the daemons have no majority. It
 /// does if the other votes are those of nodes that only vote, as each of them is in one ring. It does not with
-/// a quorum device: `corosync-qdevice` may keep a vote that the witness has given to others, for ever with
+/// a quorum device: `corosync-qdevice` may keep a vote that the witness has given to others, indefinitely with
 /// `lms` and `wait_for_all`.
 fn quorum_is_sole(rules: &Rules) -> bool {
     rules.enabled && !rules.votes_only.is_empty() && rules.device.is_none()

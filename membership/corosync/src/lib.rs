@@ -13,7 +13,7 @@ mod library;
 use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -74,6 +74,7 @@ pub struct Corosync {
 enum Mail {
     Submit(Vec<u8>, Guarantee),
     Status(Box<dyn FnOnce(Status) + Send>),
+    Unblock,
     Leave,
 }
 
@@ -82,6 +83,8 @@ struct Shared {
     /// Bytes that were submitted and not yet delivered here.
     waiting: AtomicUsize,
     wants_ready: AtomicBool,
+    /// The view in which this node was last in sync; 0 once the thread has taken note.
+    synced: AtomicU64,
     stopped: AtomicBool,
     pulse: Pulse,
 }
@@ -106,6 +109,7 @@ impl Corosync {
             wake,
             waiting: AtomicUsize::new(0),
             wants_ready: AtomicBool::new(false),
+            synced: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             pulse: Pulse::new(THREAD_LIMIT),
         });
@@ -176,9 +180,7 @@ impl Membership for Corosync {
     }
 
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
-        Err(SubmitError::Elsewhere(
-            "Corosync counts the votes: use 'corosync-cmapctl -s quorum.cancel_wait_for_all u8 1'",
-        ))
+        self.post(Mail::Unblock)
     }
 
     fn reload(
@@ -196,8 +198,10 @@ impl Membership for Corosync {
         self.post(Mail::Status(answer))
     }
 
-    /// Corosync decides about quorum without it.
-    fn synced(&self, _: u64) {}
+    fn synced(&self, view: u64) {
+        self.shared.synced.store(view, Ordering::Release);
+        self.shared.ring_bell();
+    }
 
     fn leave(&self) {
         self.shared.ring_bell();
@@ -289,6 +293,9 @@ impl Driver {
             while self.leaving.is_none() && self.pulse.overdue().is_some() {
                 thread::sleep(WAIT_MAX / 10);
             }
+            if let view @ 1.. = self.shared.synced.swap(0, Ordering::AcqRel) {
+                self.input(Input::Synced(view));
+            }
             match self.connection.dispatch() {
                 Ok(inputs) => inputs.into_iter().for_each(|input| self.input(input)),
                 Err(reason) => self.fail(reason),
@@ -341,6 +348,11 @@ impl Driver {
                 self.shared.waiting.fetch_sub(len, Ordering::AcqRel);
             }
             Mail::Status(answer) => answer(self.status()),
+            Mail::Unblock => {
+                if let Err(reason) = self.connection.unblock() {
+                    tracing::error!("{reason}");
+                }
+            }
             Mail::Leave => self.leaving = Some(self.now() + LEAVE_MAX),
         }
     }
@@ -430,6 +442,7 @@ impl Driver {
             member: view.members.contains(&n.id),
         });
         let nodes: Vec<NodeVotes> = nodes.collect();
+        let flags = [(view.quorate, "Quorate"), (self.group.is_waiting(), "WaitForAll")];
         Status {
             me: self.local,
             names: self.config.names(),
@@ -446,8 +459,11 @@ impl Driver {
                 highest_expected: expected,
                 total_votes: nodes.iter().filter(|n| n.member).map(|n| n.votes).sum(),
                 quorum: expected / 2 + 1,
-                waiting_for_all: false,
-                flags: if view.quorate { vec!["Quorate"] } else { Vec::new() },
+                waiting_for_all: self.group.is_waiting(),
+                flags: flags
+                    .into_iter()
+                    .filter_map(|(is_set, flag)| is_set.then_some(flag))
+                    .collect(),
                 nodes,
                 device: None,
             },

@@ -26,6 +26,10 @@ const TRACK_CURRENT_AND_CHANGES: c_uint = 1 | 2;
 const TRACK_VALUE: c_int = 4 | 2 | 1;
 /// 1 while Corosync reads its configuration again.
 const RELOADING: &CStr = c"config.reload_in_progress";
+/// `CMAP_TRACK_ADD` and `CMAP_TRACK_MODIFY`.
+const TRACK_SET: c_int = 4 | 2;
+/// An operator sets it to 1 to end the wait for all nodes, and Corosync sets it back at once.
+const UNBLOCK: &CStr = c"quorum.cancel_wait_for_all";
 const NAME_MAX: usize = 128;
 
 /// `struct cpg_name`.
@@ -163,6 +167,7 @@ functions! {
     cmap_initialize: unsafe extern "C" fn(*mut Handle) -> c_int,
     cmap_fd_get: unsafe extern "C" fn(Handle, *mut c_int) -> c_int,
     cmap_dispatch: unsafe extern "C" fn(Handle, c_int) -> c_int,
+    cmap_set_uint8: unsafe extern "C" fn(Handle, *const c_char, u8) -> c_int,
     cmap_track_add: unsafe extern "C" fn(
         Handle, *const c_char, i32, Notify, *mut c_void, *mut Handle,
     ) -> c_int,
@@ -221,8 +226,10 @@ unsafe extern "C" fn changed(
     });
 }
 
-unsafe extern "C" fn ring_changed(_: Handle, ring: RingId, _: u32, _: *const u32) {
-    report(Input::Ring(ring.into()));
+unsafe extern "C" fn ring_changed(_: Handle, ring: RingId, count: u32, nodes: *const u32) {
+    // SAFETY: libcpg passes a list of this length.
+    let nodes = unsafe { list(nodes, count as usize) };
+    report(Input::Ring(ring.into(), nodes.iter().copied().map(NodeId).collect()));
 }
 
 unsafe extern "C" fn quorum_changed(_: Handle, quorate: u32, ring: RingId, _: u32, _: *const u32) {
@@ -254,6 +261,22 @@ unsafe extern "C" fn reloading(
     let value = unsafe { list(new.data.cast::<u8>(), new.len) };
     if value.iter().all(|byte| *byte == 0) {
         report(Input::Reloaded);
+    }
+}
+
+unsafe extern "C" fn unblocked(
+    _: Handle,
+    _: Handle,
+    _: i32,
+    _: *const c_char,
+    new: Value,
+    _: Value,
+    _: *mut c_void,
+) {
+    // SAFETY: libcmap passes a value of this length.
+    let value = unsafe { list(new.data.cast::<u8>(), new.len) };
+    if value.iter().any(|byte| *byte != 0) {
+        report(Input::Unblocked);
     }
 }
 
@@ -353,17 +376,29 @@ impl Connection {
             check("that this daemon joins its group", joined)?;
             let code = (self.quorum.quorum_trackstart)(self.handles[1], TRACK_CURRENT_AND_CHANGES);
             check("to report about quorum", code)?;
-            let code = (self.cmap.cmap_track_add)(
-                self.handles[2],
-                RELOADING.as_ptr(),
-                TRACK_VALUE,
-                reloading,
-                std::ptr::null_mut(),
-                &raw mut track,
-            );
-            check("to report changes of its configuration", code)?;
+            let keys: [(&CStr, c_int, Notify); 2] =
+                [(RELOADING, TRACK_VALUE, reloading), (UNBLOCK, TRACK_SET, unblocked)];
+            for (key, events, notify) in keys {
+                let code = (self.cmap.cmap_track_add)(
+                    self.handles[2],
+                    key.as_ptr(),
+                    events,
+                    notify,
+                    std::ptr::null_mut(),
+                    &raw mut track,
+                );
+                check("to report changes of its configuration", code)?;
+            }
         }
         Ok(true)
+    }
+
+    /// Ends Corosync's wait for all nodes. That is reported as [`Input::Unblocked`], whoever does it.
+    pub(crate) fn unblock(&self) -> Result<(), String> {
+        // SAFETY: the handle is open, and the name is a constant.
+        check("to stop waiting for other nodes", unsafe {
+            (self.cmap.cmap_set_uint8)(self.handles[2], UNBLOCK.as_ptr(), 1)
+        })
     }
 
     /// The descriptors to wait for.

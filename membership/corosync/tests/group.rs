@@ -78,6 +78,11 @@ fn rules(me: NodeId) -> Rules {
     }
 }
 
+/// The nodes in a part of the network.
+fn hosts(parts: &BTreeMap<NodeId, u32>, part: u32) -> Vec<NodeId> {
+    parts.iter().filter(|(_, other)| **other == part).map(|(node, _)| *node).collect()
+}
+
 impl World {
     fn new(seed: u64) -> World {
         let mut world = World {
@@ -110,7 +115,7 @@ impl World {
         self.members.insert(process, member);
         let seq = self.ring_seq;
         let part = self.part[&node];
-        self.report(process, Input::Ring(Ring { node: part, seq }));
+        self.report(process, Input::Ring(Ring { node: part, seq }, hosts(&self.part, part)));
         self.group_changed(part);
         self.report(process, Input::Quorum { ring: Ring { node: part, seq }, quorate: true });
         process
@@ -156,7 +161,8 @@ impl World {
         let together =
             |a: &NodeId, b: &NodeId| before[a] == before[b] && self.part[a] == self.part[b];
         for (process, member) in &mut self.members {
-            member.reports.push_back(Input::Ring(ring(self.part[&process.node])));
+            let part = self.part[&process.node];
+            member.reports.push_back(Input::Ring(ring(part), hosts(&self.part, part)));
             let gone = |other: &&Process| !together(&process.node, &other.node);
             let left: Vec<Process> = member.seen.iter().filter(gone).copied().collect();
             if !left.is_empty() {
@@ -211,6 +217,23 @@ impl World {
         self.members.keys().nth(at).copied()
     }
 
+    /// The daemons on these nodes end, and Corosync goes on there.
+    fn stop(&mut self, nodes: &[u32]) {
+        self.members.retain(|process, _| !nodes.contains(&process.node.0));
+        self.group_changed(0);
+        self.settle();
+    }
+
+    /// Whether the members have quorum once nothing happens any more.
+    #[track_caller]
+    fn is_quorate(&mut self) -> bool {
+        self.settle();
+        let verdicts: BTreeSet<bool> =
+            self.members.values().map(|member| member.group.view().quorate).collect();
+        assert_eq!(verdicts.len(), 1, "the members agree");
+        verdicts.contains(&true)
+    }
+
     /// Until nobody has anything left to do.
     fn settle(&mut self) {
         loop {
@@ -257,6 +280,8 @@ fn compare(members: &[(Process, Vec<Told>)]) {
                 let same =
                     |(other, _): &&Told| other.id == view.id && other.members == view.members;
                 let Some(there) = others.iter().position(|told| same(&told)) else { continue };
+                let agree = a.node == b.node || view.quorate == others[there].0.quorate;
+                assert!(agree, "{a:?} and {b:?} differ about quorum in view {}", view.id);
                 let (next, other_next) = (told.get(at + 1), others.get(there + 1));
                 let (Some((next, _)), Some((other_next, _))) = (next, other_next) else { continue };
                 let together = next.id == other_next.id
@@ -294,7 +319,8 @@ fn members_that_stay_together_are_told_the_same() {
                 }
                 2..=12 => world.submit(process, Guarantee::Agreed),
                 13..=15 => world.submit(process, Guarantee::Safe),
-                16..=50 => world.order(process),
+                16 => world.report(process, Input::Unblocked),
+                17..=50 => world.order(process),
                 _ => world.step(process),
             }
         }
@@ -368,17 +394,118 @@ fn a_member_with_other_versions_stays_out() {
     }
 }
 
-/// The daemons of these nodes are a group, and Corosync gives them quorum, takes it, and gives it again.
-/// Returns whether each of the three views is `sole`.
-fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
+#[test]
+fn new_daemons_do_not_act_on_the_votes_of_hosts_without_one() {
+    let mut world = World::new(3);
+    world.stop(&[1, 2, 3, 4, 5]);
+    let [one, _] = [1, 2].map(|node| world.start(NodeId(node), PROTOCOL));
+    assert!(!world.is_quorate(), "the other three may have changed the CIB");
+    let synced = |world: &World| Input::Synced(world.members[&one].group.view().id);
+    let early = synced(&world);
+    world.report(one, early.clone());
+    world.start(NodeId(3), PROTOCOL);
+    assert!(world.is_quorate(), "they are a majority");
+    world.report(one, early);
+    world.stop(&[3]);
+    assert!(!world.is_quorate(), "neither has learned what the third one knew");
+
+    world.start(NodeId(3), PROTOCOL);
+    world.settle();
+    world.report(one, synced(&world));
+    world.stop(&[2, 3]);
+    assert!(world.is_quorate(), "it is up to date");
+    world.start(NodeId(4), PROTOCOL);
+    assert!(world.is_quorate(), "one member is up to date");
+    world.stop(&[1]);
+    assert!(!world.is_quorate());
+}
+
+#[test]
+fn a_daemon_that_is_alone_stays_new_until_it_has_had_quorum() {
+    let mut world = World::new(5);
+    world.stop(&[1, 2, 3, 4, 5]);
+    let one = world.start(NodeId(1), PROTOCOL);
+    let ring = |world: &mut World, seq: u64, hosts: &[u32], quorate: bool| {
+        let ring = Ring { node: 0, seq };
+        world.report(one, Input::Ring(ring, hosts.iter().copied().map(NodeId).collect()));
+        world.report(one, Input::Quorum { ring, quorate });
+        world.is_quorate()
+    };
+    assert!(!ring(&mut world, 4, &[1], false));
+    world.report(one, Input::Synced(world.members[&one].group.view().id));
+    assert!(!ring(&mut world, 8, &[1, 2, 3], true));
+    assert!(ring(&mut world, 12, &[1], true), "an operator has lowered the expected votes");
+    assert!(ring(&mut world, 16, &[1, 2], true), "it goes on while the next host starts");
+}
+
+#[test]
+fn members_with_different_configurations_agree_on_whether_to_wait() {
+    let mut world = World::new(6);
+    world.stop(&[1, 2, 3, 4, 5]);
+    let [one, _] = [1, 2].map(|node| world.start(NodeId(node), PROTOCOL));
+    let votes = [1, 2].map(|node| (NodeId(node), 1)).into();
+    let former = Rules { votes, expected_votes: 2, ..rules(NodeId(1)) };
+    world.members.get_mut(&one).expect("it was just started").group.configure(former);
+    assert!(world.is_quorate());
+}
+
+#[test]
+fn an_operator_ends_the_wait_of_all_members_at_any_moment() {
+    for steps in 0..40 {
+        let mut world = World::new(4);
+        world.stop(&[1, 2, 3, 4, 5]);
+        let both = [1, 2].map(|node| world.start(NodeId(node), PROTOCOL));
+        for process in both.iter().cycle().take(steps) {
+            world.order(*process);
+            world.step(*process);
+        }
+        let member = world.members.get_mut(&both[1]).expect("it was just started");
+        member.group.handle(world.now, Input::Unblocked);
+        member.drain();
+        assert!(world.is_quorate(), "after {steps} steps");
+    }
+}
+
+#[test]
+fn new_daemons_wait_unless_their_own_votes_were_meant_to_suffice() {
+    let waits = |rules: &Rules, nodes: &[u32], hosts: &[u32]| {
+        !views(rules, nodes, hosts, None).iter().any(|view| view.quorate)
+    };
+    let five = rules(NodeId(1));
+    assert!(waits(&five, &[1], &[1, 2, 3]));
+    assert!(!waits(&five, &[1], &[1]), "an operator has lowered the expected votes");
+    assert!(!waits(&five, &[1, 2, 3], &[1, 2, 3, 4]));
+    assert!(waits(&Rules { wait_for_all: true, ..five.clone() }, &[1, 2, 3], &[1, 2, 3, 4]));
+
+    let votes = [1, 2].map(|node| (NodeId(node), 1)).into();
+    let two = Rules { votes, expected_votes: 2, two_node: true, ..five.clone() };
+    assert!(!waits(&two, &[1], &[1, 2]));
+    let careful = Rules { wait_for_all: true, ..two.clone() };
+    assert!(waits(&careful, &[1], &[1]), "only the daemon has restarted");
+    assert!(!waits(&careful, &[1, 2], &[1, 2]));
+
+    let device = Device { votes: 1, timeout: Duration::ZERO, settings: 0, may_linger: false };
+    let witness = Rules { device: Some(device), expected_votes: 3, two_node: false, ..two };
+    assert!(waits(&witness, &[1], &[1]), "it may have been fenced");
+    assert!(!waits(&witness, &[1, 2], &[1, 2]));
+
+    let voters = Rules { votes_only: [3, 4, 5].map(NodeId).into(), ..five };
+    assert!(waits(&voters, &[1], &[1, 3, 4]));
+    assert!(!waits(&voters, &[1, 2], &[1, 2, 3]), "nobody else has a CIB");
+}
+
+/// The daemons of these nodes start and are a group. Corosync, whose ring has these hosts, gives them quorum,
+/// takes it, and gives it again.
+fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> Vec<View> {
     let (now, ring) = (Instant::default(), Ring { node: 1, seq: 4 });
     let process = |node: &u32| Process { node: NodeId(*node), pid: 1 };
     let members: BTreeSet<Process> = nodes.iter().map(process).collect();
     let mut group = Group::new(now, process(&nodes[0]), PROTOCOL, rules.clone());
     let joined = Input::Members { members: members.clone(), left: Vec::new() };
-    let mut inputs = VecDeque::from([Input::Ring(ring), joined]);
+    let formed = Input::Ring(ring, hosts.iter().copied().map(NodeId).collect());
+    let mut inputs: VecDeque<Input> = first.into_iter().chain([formed, joined]).collect();
     inputs.extend([true, false, true].map(|quorate| Input::Quorum { ring, quorate }));
-    let mut sole = Vec::new();
+    let mut views = Vec::new();
     while let Some(input) = inputs.pop_front() {
         group.handle(now, input);
         while let Some(effect) = group.poll_effect() {
@@ -389,12 +516,17 @@ fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
                         |from: &Process| Input::Message { from: *from, bytes: bytes.clone() };
                     inputs.extend(members.iter().map(said));
                 }
-                Effect::View(view) => sole.push(view.sole),
+                Effect::View(view) => views.push(view),
                 _ => {}
             }
         }
     }
-    sole
+    views
+}
+
+/// Whether each of the three [`views`] is `sole`, if the daemons do not wait.
+fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
+    views(rules, nodes, nodes, Some(Input::Unblocked)).iter().map(|view| view.sole).collect()
 }
 
 /// A node that is cut off may keep its vote, and then feeds its watchdog.

@@ -53,7 +53,7 @@ impl Rules {
     /// Whether a node that has just started has to wait for others. One that was fenced could otherwise
     /// get the votes of an arbiter, and continue with an old configuration in place of the partition that
     /// had it fenced.
-    pub(crate) fn waits(&self) -> bool {
+    pub fn waits(&self) -> bool {
         self.wait_for_all || self.has_arbiter()
     }
 

@@ -4,7 +4,8 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Cluster, PATIENCE, asked_for};
+use nix::sys::signal::Signal;
+use tests_lab::{Bmc, Cluster, Lab, PATIENCE, asked_for};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -109,4 +110,50 @@ fn two_nodes() {
     cluster.wait_formed();
     cluster.wait_owner(&watch, None);
     assert!(cluster.fenced(since).is_empty());
+}
+
+/// Corosync runs on all hosts, and has quorum all the time.
+#[test]
+fn on_corosync_a_daemon_that_starts_alone_waits_for_the_others() {
+    if !asked_for() {
+        return;
+    }
+    let lab = Lab::cluster("new-daemon", 3).bmc(Bmc::None).command(["corosync", "-f"]);
+    let cluster = Cluster::of(lab.build().unwrap());
+    cluster.power_on_nodes().unwrap();
+    let votes = |node: &str| cluster.sh(node, "/usr/sbin/corosync-quorumtool -s").is_ok();
+    cluster.wait("Corosync has quorum", || cluster.nodes().iter().all(|node| votes(node)));
+    const DAEMON: &str = "systole daemon --on-corosync";
+    let start = |node: &str| {
+        cluster.spawn(node, &["sh", "-c", &format!("exec {DAEMON} 2>/run/daemon.log")]).unwrap();
+    };
+    let stop = |node: &str| {
+        cluster.signal(node, DAEMON, Signal::SIGTERM).unwrap();
+        let runs = || cluster.processes(node).unwrap().iter().any(|(_, line)| line == DAEMON);
+        cluster.wait("the daemon has ended", || !runs());
+    };
+    let status = || cluster.json("node1", "cluster status").unwrap_or_default();
+    let is_quorate = || status()["quorate"] == true;
+    let start_alone = || {
+        start("node1");
+        let log = "grep 'systole quorum unblock' /run/daemon.log";
+        let waits = || status()["flags"].to_string().contains("WaitForAll");
+        cluster.wait("it waits, and says why", || waits() && cluster.sh("node1", log).is_ok());
+        assert!(!is_quorate());
+    };
+
+    start_alone();
+    start("node2");
+    cluster.wait("two daemons have quorum", is_quorate);
+    cluster.must("node1", "property set stonith-enabled=false");
+    stop("node2");
+    cluster.stays(Duration::from_secs(1), "the one that is up to date goes on", is_quorate);
+
+    let by_corosync = "/usr/sbin/corosync-cmapctl -s quorum.cancel_wait_for_all u8 1";
+    for unblock in ["systole quorum unblock", by_corosync] {
+        stop("node1");
+        start_alone();
+        cluster.sh("node1", unblock).unwrap();
+        cluster.wait("it has quorum", is_quorate);
+    }
 }

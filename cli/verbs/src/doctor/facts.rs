@@ -88,8 +88,6 @@ fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<Str
     }
     let device = config.quorum.device.as_ref();
     facts.has_external_device = device.is_some_and(|d| d.is_external || facts.on_corosync);
-    let has_voters = device.is_some() || !config.votes_only().is_empty();
-    facts.starts_by_voters = has_voters && !config.quorum.wait_for_all;
     let is_free = !facts.has_daemon && facts.others.is_empty();
     match (probes.local)(config) {
         Ok(node) => {
