@@ -40,6 +40,9 @@ pub(crate) struct Channel {
     /// The local node.
     pub(crate) node: u32,
     events: UnixStream,
+    /// The same connection, for the program to poll, until it is closed. A program may close it as well, and
+    /// use its number again, while a callback still keeps the rest open.
+    polled: Mutex<Option<UnixStream>>,
     inbox: Mutex<Inbox>,
     requests: Mutex<Requests>,
     /// How much waits at most.
@@ -75,6 +78,7 @@ impl Channel {
         let requests = Requests { stream, is_broken: false, has_joined: false };
         Ok(Channel {
             node,
+            polled: Mutex::new(Some(events.try_clone().map_err(|_| CS::NoResources)?)),
             events,
             inbox: Mutex::new(Inbox::new()),
             requests: Mutex::new(requests),
@@ -86,7 +90,11 @@ impl Channel {
 
     /// What a program can poll.
     pub(crate) fn descriptor(&self) -> i32 {
-        self.events.as_raw_fd()
+        self.polled().as_ref().map_or(-1, AsRawFd::as_raw_fd)
+    }
+
+    fn polled(&self) -> MutexGuard<'_, Option<UnixStream>> {
+        self.polled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn context(&self) -> Kept {
@@ -103,6 +111,8 @@ impl Channel {
         // They may be closed by the daemon already.
         let _ = self.events.shutdown(std::net::Shutdown::Both);
         let _ = self.requests().stream.shutdown(std::net::Shutdown::Both);
+        // The program may have closed it first, which dropping it does not allow.
+        let _ = self.polled().take().map(nix::unistd::close);
     }
 
     fn requests(&self) -> MutexGuard<'_, Requests> {

@@ -2,6 +2,7 @@
  * Calls the functions of the five libraries with the types of Corosync's headers, and checks what they give. It
  * has to run as root, on node 1 of a lab with three members. It prints what is wrong, if anything.
  */
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -112,6 +113,34 @@ static void groups(void)
 	OK(cpg_leave(h, &name));
 	AWAIT(cpg, h, told.members == 0);
 	OK(cpg_finalize(h));
+}
+
+/* The lock manager closes the descriptor as well. Its number may then be that of something else. */
+static void on_last_change(cpg_handle_t h, const struct cpg_name *name, const struct cpg_address *all,
+			   size_t count, const struct cpg_address *left, size_t left_count,
+			   const struct cpg_address *joined, size_t joined_count)
+{
+	int fd;
+
+	(void)name, (void)all, (void)count, (void)left, (void)left_count, (void)joined, (void)joined_count;
+	OK(cpg_fd_get(h, &fd));
+	OK(cpg_finalize(h));
+	close(fd);
+	CHECK(dup2(STDERR_FILENO, fd) == fd);
+}
+
+static void end_in_callback(void)
+{
+	cpg_callbacks_t callbacks = { .cpg_confchg_fn = on_last_change };
+	struct cpg_name name = { 4, "last" };
+	cpg_handle_t h;
+	int fd;
+
+	OK(cpg_initialize(&h, &callbacks));
+	OK(cpg_fd_get(h, &fd));
+	OK(cpg_join(h, &name));
+	CHECK(cpg_dispatch(h, CS_DISPATCH_ONE) == CS_ERR_BAD_HANDLE);
+	CHECK(fcntl(fd, F_GETFD) != -1);
 }
 
 static void on_quorum(quorum_handle_t h, uint32_t quorate, struct quorum_ring_id ring, uint32_t count,
@@ -323,6 +352,7 @@ static void control(void)
 int main(void)
 {
 	groups();
+	end_in_callback();
 	quorum();
 	votes();
 	keys();
