@@ -1,14 +1,23 @@
-//! The distributed lock manager and GFS2 on guests with kernels of their own and a shared disk. The lock
-//! manager's daemon is linked with Corosync's libraries, and has the cluster fence lost nodes. Runs only in the
+//! The distributed lock manager, with GFS2, OCFS2 and LVM, on guests with kernels of their own and shared
+//! disks. Its daemon is linked with Corosync's libraries, and has the cluster fence lost nodes. Runs only in the
 //! end-to-end run (`SYSTOLE_E2E=1`, as root).
 
-use std::path::Path;
-use std::process::Command;
-
+use tempfile::TempDir;
 use tests_lab::{Guests, UNPACKED, asked_for, client_libraries};
 
 /// The packages with the programs, and their libraries.
-const PACKAGES: [&str; 4] = ["dlm-controld", "gfs2-utils", "libdlm3", "libdlmcontrol3"];
+const PACKAGES: [&str; 10] = [
+    "dlm-controld",
+    "gfs2-utils",
+    "libaio1",
+    "libdevmapper-event1.02.1",
+    "libdlm3",
+    "libdlmcontrol3",
+    "libsanlock-client1",
+    "lvm2",
+    "lvm2-lockd",
+    "ocfs2-tools",
+];
 const DISK: u64 = 256 << 20;
 
 /// Loads the modules.
@@ -42,66 +51,169 @@ systole resource create dlm ocf:systole:process \
     op monitor interval=10s --clone
 "#;
 
+/// Has LVM use the lock manager, and do without udev.
+const VOLUMES: &str = r#"set -e
+modprobe -d /run/modules dm-mod
+mkdir -p "$LVM_SYSTEM_DIR" /run/lvm
+cat >"$LVM_SYSTEM_DIR/lvm.conf" <<'END'
+global { use_lvmlockd = 1 locking_dir = "/run/lvm/lock" }
+devices { types = ["ubd", 16] obtain_device_list_from_udev = 0 }
+activation { udev_sync = 0 udev_rules = 0 monitoring = 0 }
+backup { backup = 0 archive = 0 }
+END
+lvmlockd --foreground --gl-type dlm >/run/lvmlockd.log 2>&1 &
+"#;
+
+/// Has OCFS2 use the lock manager.
+const OCFS2: &str = "modprobe -d /run/modules -a ocfs2 ocfs2_stack_user &&
+printf pcmk >/sys/fs/ocfs2/cluster_stack";
+
+const NODES: [&str; 2] = ["node1", "node2"];
+
+/// Two guests with the lock manager, and the disks `/dev/ubda` and `/dev/ubdb` in common.
+struct Hosts {
+    guests: Guests,
+    /// Commands that make the programs and their libraries known.
+    environment: String,
+    _folder: TempDir,
+}
+
+impl Hosts {
+    fn start(name: &str) -> Hosts {
+        let folder = tempfile::tempdir().unwrap();
+        client_libraries(folder.path()).unwrap();
+        let disks = [0, 1].map(|number| {
+            let disk = folder.path().join(format!("disk{number}"));
+            std::fs::File::create(&disk).unwrap().set_len(DISK).unwrap();
+            format!("ubd{number}c={}", disk.display())
+        });
+        let unpacked = |part: &str| {
+            let both = |name| format!("{UNPACKED}/{name}/usr/{part}:{UNPACKED}/{name}/{part}");
+            PACKAGES.map(both).join(":")
+        };
+        // `dlm_stonith` is in both, and that of Systole comes first, as with its package.
+        let environment = format!(
+            "export LD_LIBRARY_PATH={}:{} PATH=$PATH:{} LVM_SYSTEM_DIR=/run/lvm-settings\n",
+            folder.path().display(),
+            unpacked("lib/x86_64-linux-gnu"),
+            unpacked("sbin"),
+        );
+        let guests = Guests::start(name, 2, &disks.join(" ")).unwrap();
+        let hosts = Hosts { guests, environment, _folder: folder };
+        hosts.on_both(PREPARE);
+        hosts.must("node1", CONFIGURE);
+        hosts.wait_for_lock_managers();
+        hosts
+    }
+
+    /// Before that, the kernel has no addresses for the nodes.
+    fn wait_for_lock_managers(&self) {
+        for node in NODES {
+            let both = "test $(dlm_tool status | grep -c '^node [12] M') = 2";
+            self.wait("the lock manager knows both nodes", node, both);
+        }
+    }
+
+    fn ask(&self, node: &str, script: &str) -> anyhow::Result<String> {
+        self.guests.ask(node, &format!("{}{script}", self.environment))
+    }
+
+    #[track_caller]
+    fn must(&self, node: &str, script: &str) -> String {
+        self.ask(node, script).unwrap()
+    }
+
+    #[track_caller]
+    fn on_both(&self, script: &str) {
+        for node in NODES {
+            self.must(node, script);
+        }
+    }
+
+    /// Waits until the script succeeds on a node.
+    #[track_caller]
+    fn wait(&self, what: &str, node: &str, script: &str) {
+        self.guests.cluster.wait(what, || self.ask(node, script).is_ok());
+    }
+
+    /// Both have mounted the file system. A lock of one keeps the other one out, until that host is lost and
+    /// has been fenced.
+    fn share_a_file(&self) {
+        self.must("node1", "echo written by node1 >/run/data/file");
+        assert_eq!(self.must("node2", "cat /run/data/file"), "written by node1\n");
+        self.must("node2", "flock /run/data/file sleep 1000 >/run/flock.log 2>&1 &");
+        let lock = "flock --nonblock /run/data/file true";
+        self.wait("node2 has the lock", "node1", &format!("! {lock}"));
+        self.must("node1", "flock /run/data/file touch /run/free >/run/flock.log 2>&1 &");
+        self.guests.cluster.power_off("node2").unwrap();
+        self.wait("node2 is being fenced", "node1", "test -e /run/asked");
+        let is_kept = self.ask("node1", "test ! -e /run/free");
+        is_kept.expect("the lock is kept until the fence is confirmed");
+        self.must("node1", "touch /run/off");
+        self.wait("somebody else gets the lock", "node1", &format!("test -e /run/free && {lock}"));
+        self.must("node1", "echo more >>/run/data/file");
+        // Leaving a lock space ends one of the daemon's connections, from within a callback.
+        let daemon = || self.must("node1", "dlm_tool status >/dev/null && pidof dlm_controld");
+        let before = daemon();
+        self.must("node1", "umount /run/data");
+        assert_eq!(daemon(), before);
+    }
+}
+
 #[test]
 fn two_hosts_lock_and_write_one_file_system() {
     if !asked_for() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    client_libraries(folder.path()).unwrap();
-    let disk = folder.path().join("disk");
-    std::fs::File::create(&disk).unwrap().set_len(DISK).unwrap();
-    let unpacked = |part: &str| PACKAGES.map(|name| format!("{UNPACKED}/{name}/{part}")).join(":");
-    let mkfs = Path::new(UNPACKED).join("gfs2-utils/usr/sbin/mkfs.gfs2");
-    let mut make = Command::new(mkfs);
-    make.args(["-O", "-K", "-p", "lock_dlm", "-t", "lab:data", "-j", "2", "-J", "8"]).arg(&disk);
-    let made = make.output().expect("mkfs.gfs2: 'cargo xtask test' unpacks gfs2-utils");
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-
-    let guests = Guests::start("locks", 2, &format!("ubd0c={}", disk.display())).unwrap();
-    // `dlm_stonith` is in both, and that of Systole comes first, as with its package.
-    let environment = format!(
-        "export LD_LIBRARY_PATH={}:{} PATH=$PATH:{}\n",
-        folder.path().display(),
-        unpacked("usr/lib/x86_64-linux-gnu"),
-        unpacked("usr/sbin"),
-    );
-    let ask = |node: &str, script: &str| guests.ask(node, &format!("{environment}{script}"));
-    let nodes = ["node1", "node2"];
-    for node in nodes {
-        ask(node, PREPARE).unwrap();
-    }
-    ask("node1", CONFIGURE).unwrap();
+    let hosts = Hosts::start("locks");
     // A lock space of its own, as programs use it.
-    for node in nodes {
-        // Before that, the kernel has no addresses for them.
-        let knows_both = || {
-            let status = ask(node, "dlm_tool status").unwrap_or_default();
-            ["node 1 M", "node 2 M"].iter().all(|member| status.contains(member))
-        };
-        guests.cluster.wait("the lock manager knows both nodes", knows_both);
-        ask(node, "dlm_tool join orders >/run/join.log 2>&1 &").unwrap();
-    }
-    let has_members =
-        || ask("node1", "dlm_tool ls orders").is_ok_and(|s| s.contains("members       1 2"));
-    guests.cluster.wait("both are in the lock space", has_members);
+    hosts.on_both("dlm_tool join orders >/run/join.log 2>&1 &");
+    hosts.wait("both are in the lock space", "node1", "dlm_tool ls orders | grep 'members  *1 2'");
 
-    for node in nodes {
-        ask(node, "mount -t gfs2 /dev/ubda /run/data").unwrap();
+    hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 2 -J 8 /dev/ubda");
+    hosts.on_both("mount -t gfs2 /dev/ubda /run/data");
+    hosts.share_a_file();
+}
+
+#[test]
+#[ignore = "takes two minutes, and what it tests rarely changes"]
+fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
+    if !asked_for() {
+        return;
     }
-    ask("node1", "echo written by node1 >/run/data/file").unwrap();
-    assert_eq!(ask("node2", "cat /run/data/file").unwrap(), "written by node1\n");
-    // A lock of one host keeps the other one out, until that host is lost and has been fenced.
-    ask("node2", "flock /run/data/file sleep 1000 >/run/flock.log 2>&1 &").unwrap();
-    let lock = "flock --nonblock /run/data/file true";
-    guests.cluster.wait("node2 has the lock", || ask("node1", lock).is_err());
-    ask("node1", "flock /run/data/file touch /run/free >/run/flock.log 2>&1 &").unwrap();
-    guests.cluster.power_off("node2").unwrap();
-    guests.cluster.wait("node2 is being fenced", || ask("node1", "test -e /run/asked").is_ok());
-    ask("node1", "test ! -e /run/free").expect("the lock is kept until the fence is confirmed");
-    ask("node1", "touch /run/off").unwrap();
-    guests.cluster.wait("somebody else gets the lock", || {
-        ask("node1", &format!("test -e /run/free && {lock}")).is_ok()
-    });
-    ask("node1", "echo more >>/run/data/file && umount /run/data").unwrap();
+    let hosts = Hosts::start("volumes");
+    hosts.on_both(VOLUMES);
+    for node in NODES {
+        hosts.wait("lvmlockd answers", node, "lvmlockctl --info");
+    }
+    hosts.must(
+        "node1",
+        "lvm vgcreate --shared both /dev/ubdb && lvm lvcreate -an -Zn -L8M -n one both",
+    );
+    hosts.must("node2", "lvm vgchange --lockstart && lvm lvchange -aey both/one");
+    let activate = "lvm lvchange -aey both/one";
+    let refused = hosts.ask("node1", activate).unwrap_err().to_string();
+    assert!(refused.contains("locked by other host"), "{refused}");
+
+    hosts.on_both(OCFS2);
+    hosts.must(
+        "node1",
+        "mkfs.ocfs2 --cluster-stack=pcmk --cluster-name=lab -N 2 -J size=8M /dev/ubda",
+    );
+    let mount = "mount.ocfs2 /dev/ubda /run/data";
+    hosts.on_both(mount);
+    hosts.share_a_file();
+    hosts.must("node1", activate);
+
+    // The fenced host returns. Its lock manager may have been started before the modules were there.
+    hosts.guests.cluster.power_on("node2").unwrap();
+    hosts.guests.wait_complete();
+    hosts.must("node2", PREPARE);
+    hosts.must("node2", "systole resource cleanup dlm");
+    hosts.wait_for_lock_managers();
+    hosts.must("node2", OCFS2);
+    hosts.on_both(mount);
+    assert_eq!(hosts.must("node2", "cat /run/data/file"), "written by node1\nmore\n");
+    hosts.must("node2", "echo back >>/run/data/file && umount /run/data");
+    assert_eq!(hosts.must("node1", "tail -1 /run/data/file"), "back\n");
 }
