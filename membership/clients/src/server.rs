@@ -37,11 +37,21 @@ const GREETING: Duration = Duration::from_secs(10);
 /// The pause between two reads of a stream of messages. Without it, every few of them would take a rotation of the
 /// token, which leaves programs less of the processors.
 const STREAM_PAUSE: Duration = Duration::from_micros(900);
+/// Every node handles the batches of all senders, so the pause is multiplied by the number of nodes that
+/// have sent within this time, up to a limit.
+const SENDING: Duration = Duration::from_millis(10);
+const SENDERS_MAX: u32 = 4;
 /// Bytes from the ring that are handled before programs get theirs.
 const ROUND: usize = 1 << 20;
 /// The largest message that the ring's thread may write to programs itself, and to how many of them.
 pub(crate) const SINGLE_MAX: usize = 128 << 10;
 const RECEIVERS_MAX: usize = 8;
+
+/// How long a stream is left unread, if messages of these nodes were last delivered at these times.
+fn stream_pause(senders: &BTreeMap<NodeId, Instant>, now: Instant) -> Duration {
+    let recent = senders.values().filter(|at| now.duration_since(**at) < SENDING).count();
+    STREAM_PAUSE * u32::try_from(recent).unwrap_or(u32::MAX).clamp(1, SENDERS_MAX)
+}
 
 /// A connection that has not said what it is for.
 struct Stranger {
@@ -111,6 +121,8 @@ pub(crate) struct Server {
     unsent: VecDeque<Vec<u8>>,
     /// The ring was given something, and has yet to be woken.
     has_sent: bool,
+    /// When a message of each node was last delivered.
+    senders: BTreeMap<NodeId, Instant>,
     strangers: Vec<Stranger>,
     clients: BTreeMap<ClientId, Client>,
     /// The number of the last program.
@@ -148,6 +160,7 @@ impl Server {
             groups: Groups::new(me),
             unsent: VecDeque::new(),
             has_sent: false,
+            senders: BTreeMap::new(),
             strangers: Vec::new(),
             clients: BTreeMap::new(),
             last: 0,
@@ -373,7 +386,8 @@ impl Server {
         match client.input.read(stream) {
             Ok(true) => {
                 let pauses = client.input.is_short_stream();
-                client.read_after = pauses.then(|| Instant::now() + STREAM_PAUSE);
+                let now = Instant::now();
+                client.read_after = pauses.then(|| now + stream_pause(&self.senders, now));
                 self.process(id);
             }
             Ok(false) | Err(_) => self.part(id),
@@ -455,6 +469,7 @@ impl Server {
                 }
                 Incoming::Delivered(delivered) => {
                     bytes += delivered.bytes.len();
+                    self.senders.insert(delivered.sender, Instant::now());
                     self.groups.delivered(delivered);
                     self.carry_out();
                 }
@@ -609,3 +624,6 @@ impl Server {
         self.carry_out();
     }
 }
+
+#[cfg(test)]
+mod tests;
