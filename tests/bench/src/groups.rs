@@ -1,13 +1,14 @@
 //! Messages of process groups through `libcpg`: the same program with Corosync's library and Corosync, and with
 //! ours and Systole.
 
-use std::io::ErrorKind;
+use std::io;
 use std::net::UdpSocket;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use nix::sys::socket::{setsockopt, sockopt};
 use serde_json::json;
 use tests_lab::{Bmc, Cluster, Lab, client_libraries, group_program};
 
@@ -15,6 +16,13 @@ use tests_lab::{Bmc, Cluster, Lab, client_libraries, group_program};
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The largest datagram of the comparison with plain UDP.
 const DATAGRAM: usize = 60_000;
+/// Its receive buffer, in bytes: the largest message has to fit.
+const BUFFER: usize = 8 << 20;
+/// Its receiver stops after so long without a datagram.
+const SILENCE: Duration = Duration::from_millis(500);
+/// How many round trips are measured, and the pause before each.
+const TRIPS: usize = 21;
+const IDLE: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -78,7 +86,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     if args.json {
         let row = |row: &Row| json!({ "what": row.what, "corosync": row.corosync, "systole": row.systole });
         let rows: Vec<_> = rows.iter().map(row).collect();
-        println!("{:#}", json!({ "groups": rows, "udp": plain }));
+        let udp = |udp: &Plain| json!({ "size": udp.size, "rate": udp.rate, "trip": udp.trip });
+        let udp: Vec<_> = plain.iter().map(udp).collect();
+        println!("{:#}", json!({ "groups": rows, "udp": udp }));
         return Ok(());
     }
     let width = rows.iter().map(|row| row.what.len()).max().unwrap_or_default();
@@ -87,8 +97,10 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         let ratio = if *is_time { corosync / systole } else { systole / corosync };
         println!("{what:width$}  {corosync:>9.0}  {systole:>9.0}  {ratio:>5.1}x");
     }
-    for (size, rate) in plain {
-        println!("plain UDP from one host to another, {size} bytes: {rate:.0} a second");
+    for Plain { size, rate, trip } in plain {
+        println!(
+            "plain UDP, 2 hosts, {size} bytes: {rate:.0} messages/s, {trip:.0} µs until answered"
+        );
     }
     Ok(())
 }
@@ -177,7 +189,8 @@ fn measure(
                 };
                 cluster.spawn(node, &["sh", "-c", &format!("GROUP={group} {program} {words}")])?;
             }
-            let text = exec(&nodes[0], &group, &format!("{verb} {members} {size} 21 50"))?;
+            let words = format!("{verb} {members} {size} {TRIPS} {}", IDLE.as_millis());
+            let text = exec(&nodes[0], &group, &words)?;
             let middle = text.split_whitespace().nth(1).context("a time")?.parse()?;
             figures.push((format!("{size} bytes, idle: µs until {until}"), true, middle));
         }
@@ -185,43 +198,79 @@ fn measure(
     Ok(figures)
 }
 
-/// Datagrams a second from one host to another, by size.
-fn plain(sizes: &[usize]) -> anyhow::Result<Vec<(usize, f64)>> {
+/// What two hosts achieve with plain UDP and messages of one size: no order, no encryption, no daemon.
+struct Plain {
+    size: usize,
+    /// Messages a second.
+    rate: f64,
+    /// Microseconds until the other host has answered a single message.
+    trip: f64,
+}
+
+fn plain(sizes: &[usize]) -> anyhow::Result<Vec<Plain>> {
     let lab = Lab::builder("udp", 2).command(["sleep", "infinity"]).bmc(Bmc::None).build()?;
     lab.power_on_nodes()?;
-    let [from, to] = [0, 1].map(|at| lab.nodes()[at].clone());
-    let place = (lab.address(&to)?, 4000);
-    let (sender, receiver) = (lab.network(&from)?, lab.network(&to)?);
-    let mut rates = Vec::new();
-    for size in sizes {
-        // A larger message takes several datagrams.
-        let (parts, size_of_part) = (size.div_ceil(DATAGRAM), (*size).min(DATAGRAM));
-        let socket = receiver.run(|| UdpSocket::bind(place))??;
-        socket.set_read_timeout(Some(Duration::from_millis(200)))?;
-        let count = thread::scope(|scope| {
-            let sending = scope.spawn(|| {
-                sender.run(|| -> std::io::Result<()> {
-                    let socket = UdpSocket::bind("0.0.0.0:0")?;
-                    let (began, bytes) = (Instant::now(), vec![0; size_of_part]);
-                    while began.elapsed() < Duration::from_secs(1) {
-                        match socket.send_to(&bytes, place) {
-                            Err(error) if error.kind() != ErrorKind::ConnectionRefused => {
-                                return Err(error);
-                            }
-                            _ => {}
-                        }
-                    }
-                    Ok(())
-                })
-            });
-            let (mut count, mut bytes) = (0u32, vec![0; DATAGRAM]);
-            while socket.recv(&mut bytes).is_ok() {
-                count += 1;
-            }
-            sending.join().expect("no panic")??;
-            anyhow::Ok(count)
-        })?;
-        rates.push((*size, f64::from(count) / parts as f64));
+    let bind = |node: &String| {
+        let place = (lab.address(node)?, 4000);
+        let socket = lab.network(node)?.run(|| UdpSocket::bind(place))??;
+        setsockopt(&socket, sockopt::RcvBufForce, &BUFFER)?;
+        socket.set_read_timeout(Some(SILENCE))?;
+        anyhow::Ok(socket)
+    };
+    let (from, to) = (bind(&lab.nodes()[0])?, bind(&lab.nodes()[1])?);
+    from.connect(to.local_addr()?)?;
+    to.connect(from.local_addr()?)?;
+    let measure = |size: &usize| {
+        let message = vec![0; *size];
+        let rate = plain_rate(&from, &to, &message)?;
+        Ok(Plain { size: *size, rate, trip: plain_trip(&from, &to, &message)? })
+    };
+    sizes.iter().map(measure).collect()
+}
+
+/// A large message takes several datagrams.
+fn send(socket: &UdpSocket, message: &[u8]) -> io::Result<()> {
+    message.chunks(DATAGRAM).try_for_each(|part| socket.send(part).map(drop))
+}
+
+/// Receives messages of this size until nothing comes any more.
+fn receive(socket: &UdpSocket, size: usize, mut each: impl FnMut()) {
+    let (mut bytes, mut count) = (vec![0; DATAGRAM], 0);
+    while let Ok(more) = socket.recv(&mut bytes) {
+        count += more;
+        if count >= size {
+            count -= size;
+            each();
+        }
     }
-    Ok(rates)
+}
+
+fn plain_rate(from: &UdpSocket, to: &UdpSocket, message: &[u8]) -> io::Result<f64> {
+    let mut count = 0;
+    thread::scope(|scope| {
+        scope.spawn(|| receive(to, message.len(), || count += 1));
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(1) {
+            send(from, message)?;
+        }
+        io::Result::Ok(())
+    })?;
+    Ok(f64::from(count))
+}
+
+fn plain_trip(from: &UdpSocket, to: &UdpSocket, message: &[u8]) -> anyhow::Result<f64> {
+    thread::scope(|scope| {
+        // If an answer cannot be sent, the other side misses it.
+        scope.spawn(|| receive(to, message.len(), || drop(to.send(&[0]))));
+        let trip = |_| {
+            thread::sleep(IDLE);
+            let began = Instant::now();
+            send(from, message)?;
+            from.recv(&mut [0]).context("no answer over plain UDP")?;
+            Ok(began.elapsed())
+        };
+        let mut times = (0..TRIPS).map(trip).collect::<anyhow::Result<Vec<_>>>()?;
+        times.sort();
+        Ok(times[TRIPS / 2].as_secs_f64() * 1e6)
+    })
 }
