@@ -1,10 +1,12 @@
 //! A program that is connected.
 
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Instant;
 
 use membership_api::{Library, Request, Response, frame};
+use membership_transport::unread_bytes;
 use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::inbox::Peer;
@@ -121,6 +123,11 @@ impl Client {
     /// Bytes that wait for it.
     pub(crate) fn backlog(&self) -> usize {
         self.out.len()
+    }
+
+    /// Whether events wait for it, here or in the connection.
+    pub(crate) fn has_unread_events(&self) -> bool {
+        !self.has_ended && (!self.out.is_empty() || unread_bytes(self.events.as_fd()) > 0)
     }
 
     /// Whether it has fallen behind, or has caught up, since the last time.

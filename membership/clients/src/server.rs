@@ -2,6 +2,7 @@
 
 mod answers;
 mod device;
+mod holds;
 mod notices;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,6 +28,7 @@ use crate::inbox::{Incoming, Peer, Receiver, Sender};
 use crate::keys::Keys;
 use crate::shutdown::Question;
 use crate::stream::{Input, Next};
+use holds::{HOLD_CHECK, Hold};
 
 /// Programs that may be connected, and those of them that may be others than root's. Each takes two
 /// descriptors, and the daemon needs the rest of its 1024 to run agents.
@@ -130,6 +132,7 @@ pub(crate) struct Server {
     /// The program that was last allowed to go on.
     turn: ClientId,
     view: View,
+    holds: BTreeMap<ClientId, Hold>,
     device: External,
     keys: Keys,
     /// When to look next for keys that have changed.
@@ -166,6 +169,7 @@ impl Server {
             last: 0,
             turn: ClientId(0),
             view: View::default(),
+            holds: BTreeMap::new(),
             device: External::default(),
             keys: Keys::default(),
             look_at: None,
@@ -257,7 +261,8 @@ impl Server {
         let machines = machines.into_iter().flatten().map(|at| at.since(self.now()));
         let until = |at: Instant| at.saturating_duration_since(Instant::now());
         let read = self.clients.values().filter_map(|client| client.read_after).min();
-        let others = [self.look_at, self.question.as_ref().map(Question::until), read];
+        let check = (!self.holds.is_empty()).then(|| Instant::now() + HOLD_CHECK);
+        let others = [self.look_at, self.question.as_ref().map(Question::until), read, check];
         let greeting = self.strangers.first().map(|stranger| until(stranger.since + GREETING));
         let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
         // Rounded up, so that it is time when this is over.
@@ -528,6 +533,7 @@ impl Server {
         for client in self.clients.values_mut() {
             client.read_after.take_if(|at| *at <= Instant::now());
         }
+        self.release_quorum(Instant::now());
         if self.look_at.is_some_and(|at| at <= Instant::now()) {
             self.look_now();
         }
@@ -576,7 +582,9 @@ impl Server {
     fn tell(&mut self, to: &[ClientId], event: &Event) {
         let bytes = Arc::new(frame::words(event));
         for id in to {
-            if let Some(client) = self.clients.get_mut(id) {
+            if let Some(hold) = self.holds.get_mut(id) {
+                hold.events.push(bytes.clone());
+            } else if let Some(client) = self.clients.get_mut(id) {
                 client.pass(bytes.clone(), 0);
             }
         }

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::ptr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -388,6 +388,15 @@ fn train_size(header: &libc::msghdr) -> Option<usize> {
         }
     }
     None
+}
+
+/// How many bytes that were written to a local socket its other end has not read, including the system's
+/// overhead for them. 0 if the system does not tell.
+pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: the request writes one C int, for which `bytes` has room.
+    unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    usize::try_from(bytes).unwrap_or(0)
 }
 
 #[cfg(test)]

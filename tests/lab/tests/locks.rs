@@ -68,6 +68,17 @@ lvmlockd --foreground --gl-type dlm >/run/lvmlockd.log 2>&1 &
 const OCFS2: &str = "modprobe -d /run/modules -a ocfs2 ocfs2_stack_user &&
 printf pcmk >/sys/fs/ocfs2/cluster_stack";
 
+/// Eight processes ask for a lock each at the moment when the kernel is told that node2 is gone.
+const LOCK_AT_THE_LOSS: &str = r#"perl -e '
+for $number (1 .. 8) {
+    open FILE, ">", "/run/data/$number" or die;
+    next if fork;
+    select undef, undef, undef, 0.001 while -e "/sys/kernel/config/dlm/cluster/comms/2";
+    flock FILE, 2 or die;
+    close FILE;
+    exec "touch", "/run/locked.$number";
+}' >/run/perl.log 2>&1"#;
+
 const NODES: [&str; 2] = ["node1", "node2"];
 
 /// Two guests with the lock manager, and the disks `/dev/ubda` and `/dev/ubdb` in common.
@@ -136,6 +147,19 @@ impl Hosts {
         self.guests.cluster.wait(what, || self.ask(node, script).is_ok());
     }
 
+    /// The lock manager has stopped all lock spaces before it took the lost node2 from the kernel. Otherwise
+    /// a request for a lock has nowhere to go in between: it is lost, or GFS2 has a kernel panic.
+    fn assert_locking_stopped_first(&self) {
+        let log = self.must("node1", "dlm_tool dump");
+        let (before, _) = log.rsplit_once("cluster node 2 removed").expect(&log);
+        let (_, loss) = before.split_once("remove nodeid 2 reason nodedown").expect(&log);
+        let spaces = self.must("node1", "ls /sys/kernel/dlm");
+        assert!(!spaces.is_empty());
+        for space in spaces.lines() {
+            assert!(loss.contains(&format!("{space} stop_kernel")), "{space}:\n{log}");
+        }
+    }
+
     /// Both have mounted the file system. A lock of one keeps the other one out, until that host is lost and
     /// has been fenced.
     fn share_a_file(&self) {
@@ -145,12 +169,15 @@ impl Hosts {
         let lock = "flock --nonblock /run/data/file true";
         self.wait("node2 has the lock", "node1", &format!("! {lock}"));
         self.must("node1", "flock /run/data/file touch /run/free >/run/flock.log 2>&1 &");
+        self.must("node1", LOCK_AT_THE_LOSS);
         self.guests.cluster.power_off("node2").unwrap();
         self.wait("node2 is being fenced", "node1", "test -e /run/asked");
+        self.assert_locking_stopped_first();
         let is_kept = self.ask("node1", "test ! -e /run/free");
         is_kept.expect("the lock is kept until the fence is confirmed");
         self.must("node1", "touch /run/off");
         self.wait("somebody else gets the lock", "node1", &format!("test -e /run/free && {lock}"));
+        self.wait("no request is lost", "node1", "test $(ls /run/locked.* | wc -l) = 8");
         self.must("node1", "echo more >>/run/data/file");
         // Leaving a lock space ends one of the daemon's connections, from within a callback.
         let daemon = || self.must("node1", "dlm_tool status >/dev/null && pidof dlm_controld");

@@ -72,6 +72,9 @@ impl Server {
         let left: Vec<NodeId> = before.iter().filter(|node| !stayed(node)).copied().collect();
         let is_new = |node: &&NodeId| !before.contains(node) || left.contains(node);
         let joined: Vec<NodeId> = self.view.members.iter().filter(is_new).copied().collect();
+        if !left.is_empty() {
+            self.hold_quorum(Instant::now());
+        }
         let event = self.nodes_event(&joined, &left);
         self.tell(&self.those(|client| client.tracks), &event);
         self.look_soon();

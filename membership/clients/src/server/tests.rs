@@ -1,12 +1,15 @@
-//! Single messages, which the ring's thread writes to programs itself, and streams.
+//! Single messages, which the ring's thread writes to programs itself, streams, and the order in which a
+//! process hears of a lost node.
 
 use std::io::Read;
 
 use membership_cpg::Name;
 
+use super::holds::HOLD_MAX;
 use super::*;
 
 const ME: NodeId = NodeId(1);
+const OTHER: NodeId = NodeId(2);
 
 /// A server that sleeps, without a thread or a ring, and the other ends of its programs' connections.
 struct Fixture {
@@ -24,20 +27,61 @@ impl Fixture {
         let mut fixture = Fixture { server: server.unwrap(), programs: Vec::new() };
         fixture.server.groups.view(RingId::default(), &[ME], &[ME]);
         for pid in 1..=count {
-            let (ours, theirs) = UnixStream::pair().unwrap();
-            [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
-            fixture.programs.push(theirs);
-            fixture.server.connect(Arc::new(ours), Peer { uid: 0, gid: 0, pid }, Library::Cpg);
-            let (id, group) = (ClientId(fixture.server.last), Name::default());
-            fixture.server.groups.join(id, group, pid.cast_unsigned(), false).unwrap();
-            let joined = fixture.broadcast();
-            fixture.server.groups.delivered(joined);
+            fixture.join(pid, Name::default());
         }
         fixture.server.carry_out();
         fixture.server.flush();
         fixture.read();
         assert!(fixture.server.inbox.sleeps());
         fixture
+    }
+
+    /// A process makes another connection.
+    fn connect(&mut self, pid: i32, library: Library) -> ClientId {
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
+        self.programs.push(theirs);
+        self.server.connect(Arc::new(ours), Peer { uid: 0, gid: 0, pid }, library);
+        ClientId(self.server.last)
+    }
+
+    fn join(&mut self, pid: i32, group: Name) {
+        let id = self.connect(pid, Library::Cpg);
+        self.server.groups.join(id, group, pid.cast_unsigned(), false).unwrap();
+        let joined = self.broadcast();
+        self.server.groups.delivered(joined);
+    }
+
+    fn track_quorum(&mut self, pid: i32) {
+        let id = self.connect(pid, Library::Quorum);
+        self.server.clients.get_mut(&id).unwrap().tracks = true;
+    }
+
+    /// The programs have read everything, and then the ring loses its other node.
+    fn lose_a_node(&mut self) {
+        self.server.carry_out();
+        self.server.flush();
+        self.read();
+        self.server.view.members = vec![ME, OTHER];
+        let (ring, members) = (RingId { node: ME, seq: 2 }, vec![ME]);
+        let together = members.clone();
+        self.server.sender.send(Incoming::Members { ring, members: members.clone(), together });
+        self.server.sender.send(Incoming::Quorum { quorate: true, members });
+        self.server.take_events();
+        self.server.flush();
+    }
+
+    /// Reads the connection with this index, after the server has checked its holds at this time.
+    fn events(&mut self, index: usize, now: Instant) -> Vec<Event> {
+        self.server.release_quorum(now);
+        self.server.flush();
+        let bytes = read(&self.programs[index]);
+        let (mut rest, mut events) = (&bytes[..], Vec::new());
+        while let Some((_, words, whole)) = frame::first(rest, 1 << 20).unwrap() {
+            events.push(frame::read(words).unwrap());
+            rest = &rest[whole..];
+        }
+        events
     }
 
     /// What the groups have for the ring, as the ring delivers it.
@@ -59,14 +103,19 @@ impl Fixture {
 
     /// What has arrived at each program.
     fn read(&self) -> Vec<Vec<u8>> {
-        let read = |mut stream: &UnixStream| {
-            let mut bytes = Vec::new();
-            let end = stream.read_to_end(&mut bytes).unwrap_err();
-            assert_eq!(end.kind(), io::ErrorKind::WouldBlock);
-            bytes
-        };
         self.programs.iter().map(read).collect()
     }
+}
+
+fn read(mut stream: &UnixStream) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let end = stream.read_to_end(&mut bytes).unwrap_err();
+    assert_eq!(end.kind(), io::ErrorKind::WouldBlock);
+    bytes
+}
+
+fn is_the_loss(events: &[Event]) -> bool {
+    matches!(events, [Event::Nodes { left, .. }, Event::Quorum { .. }] if *left == [OTHER.0])
 }
 
 #[test]
@@ -116,4 +165,40 @@ fn a_stream_pauses_longer_while_other_nodes_send() {
         [1, 1, 3, 4].map(|n| STREAM_PAUSE * n)
     );
     assert_eq!(pause(3, then + SENDING), STREAM_PAUSE);
+}
+
+#[test]
+fn a_process_hears_of_a_lost_node_from_all_its_groups_first() {
+    let (mut fixture, now) = (Fixture::new(1), Instant::now());
+    fixture.join(1, Name::try_from(b"second".to_vec()).unwrap());
+    fixture.track_quorum(1);
+    fixture.lose_a_node();
+    for group in [0, 1] {
+        assert!(fixture.events(2, now).is_empty());
+        fixture.server.look_at = None;
+        assert_ne!(fixture.server.timeout(), PollTimeout::NONE, "the server checks again");
+        assert!(matches!(fixture.events(group, now)[..], [Event::Ring { .. }]));
+    }
+    assert!(is_the_loss(&fixture.events(2, now)));
+    assert_eq!(fixture.server.timeout(), PollTimeout::NONE);
+}
+
+#[test]
+fn quorum_waits_neither_for_other_processes_nor_for_connections_without_a_group() {
+    let (mut fixture, now) = (Fixture::new(1), Instant::now());
+    fixture.track_quorum(2);
+    fixture.connect(2, Library::Cpg);
+    fixture.lose_a_node();
+    assert!(is_the_loss(&fixture.events(1, now)));
+}
+
+#[test]
+fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
+    let (mut fixture, before) = (Fixture::new(1), Instant::now());
+    fixture.track_quorum(1);
+    fixture.lose_a_node();
+    let after = Instant::now();
+    fixture.server.hold_quorum(after + HOLD_MAX / 2);
+    assert!(fixture.events(1, before + HOLD_MAX / 2).is_empty());
+    assert!(is_the_loss(&fixture.events(1, after + HOLD_MAX)), "a second loss adds no time");
 }
