@@ -69,6 +69,8 @@ struct View {
     ring: RingId,
     members: Vec<NodeId>,
     quorate: bool,
+    /// Nodes that have left since programs were last told about quorum.
+    left: Vec<NodeId>,
     /// The configured nodes.
     nodes: Vec<NodeId>,
     expected_votes: Option<u32>,

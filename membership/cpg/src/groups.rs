@@ -368,7 +368,9 @@ impl Groups {
             }
         }
         self.effects.extend(changed(&name, group, Vec::new(), vec![(process, Reason::Joined)]));
-        if let Some(client) = wants_ring {
+        // During a merge the group may have members that are not known yet. With the ring's id a program
+        // would take it for complete, so that follows when it is.
+        if let Some(client) = wants_ring.filter(|_| self.known.len() == self.members.len()) {
             let (ring, members) = (self.ring, self.members.clone());
             self.effects.push_back(Effect::Ring { to: vec![client], ring, members });
         }

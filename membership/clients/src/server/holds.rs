@@ -17,7 +17,7 @@ use super::Server;
 use crate::client::Client;
 
 /// How long a process may take to read. After that it is told about quorum anyway.
-pub(super) const HOLD_MAX: Duration = Duration::from_secs(2);
+pub(super) const HOLD_MAX: Duration = Duration::from_secs(10);
 /// How often to check: the system does not report that a connection has been read.
 pub(super) const HOLD_CHECK: Duration = Duration::from_millis(1);
 

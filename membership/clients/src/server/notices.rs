@@ -69,7 +69,13 @@ impl Server {
         let before = std::mem::replace(&mut self.view.members, members);
         self.view.ring = id;
         let stayed = |node: &&NodeId| together.contains(node) && self.view.members.contains(node);
-        let left: Vec<NodeId> = before.iter().filter(|node| !stayed(node)).copied().collect();
+        let mut left: Vec<NodeId> = before.iter().filter(|node| !stayed(node)).copied().collect();
+        // A verdict may wait for the quorum device until the node is back. `dlm_controld` acts on verdicts,
+        // and sees that it was away only if one event has it both leave and join.
+        let is_back = |node: &&NodeId| !before.contains(node) && self.view.members.contains(node);
+        left.extend(self.view.left.iter().filter(is_back));
+        self.view.left.retain(|node| !left.contains(node));
+        self.view.left.extend(&left);
         let is_new = |node: &&NodeId| !before.contains(node) || left.contains(node);
         let joined: Vec<NodeId> = self.view.members.iter().filter(is_new).copied().collect();
         if !left.is_empty() {
@@ -102,6 +108,7 @@ impl Server {
         if members != self.view.members {
             return;
         }
+        self.view.left.clear();
         let event = self.quorum_event();
         self.tell(&self.those(|client| client.tracks), &event);
         self.look_soon();

@@ -202,3 +202,22 @@ fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
     assert!(fixture.events(1, before + HOLD_MAX / 2).is_empty());
     assert!(is_the_loss(&fixture.events(1, after + HOLD_MAX)), "a second loss adds no time");
 }
+
+#[test]
+fn a_node_that_is_back_before_the_verdict_on_its_loss_has_left_and_joined() {
+    for has_verdict in [false, true] {
+        let mut fixture = Fixture::new(0);
+        fixture.track_quorum(1);
+        fixture.server.view.members = vec![ME, OTHER];
+        fixture.server.members_changed(RingId::default(), vec![ME], &[ME]);
+        if has_verdict {
+            fixture.server.quorum_changed(true, &[ME]);
+        }
+        fixture.server.flush();
+        fixture.read();
+        fixture.server.members_changed(RingId::default(), vec![ME, OTHER], &[ME]);
+        let events = fixture.events(0, Instant::now());
+        let [Event::Nodes { joined, left, .. }] = &events[..] else { panic!("{events:?}") };
+        assert_eq!((joined.contains(&OTHER.0), left.contains(&OTHER.0)), (true, !has_verdict));
+    }
+}
