@@ -39,12 +39,9 @@ use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::statistics::{self, Durations};
 use crate::turns::Turns;
-use crate::watchdog::{self, Watchdog};
+use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::{Options, environment, ipc, libraries, lock, panics, queue};
 
-/// How long it may take, in addition to the timeout of the token, until a node that is cut off no
-/// longer feeds its watchdog.
-const SILENCE_NOTICED: Duration = Duration::from_secs(2);
 /// How often to look for what the cluster cannot repair on its own. What is found twice is reported.
 const LOOK_EVERY: Duration = Duration::from_secs(45);
 /// The number of inputs that are handled before the timers are checked again.
@@ -250,7 +247,9 @@ impl Daemon {
         info!("node {} of cluster '{}' starts", node.name(), prepared.cluster);
         let to_loop = sender.clone();
         let orders = libraries::orders(sender.clone());
-        let ring = prepared.start(alive.pulse(), orders, move |event| {
+        let leeway = disks.as_ref().map(Disks::leeway);
+        let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
+        let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
         let errands =

@@ -136,6 +136,11 @@ fn first_timeouts(paths: &[PathBuf], until: Instant) -> anyhow::Result<Timeouts>
 }
 
 impl Disks {
+    /// See [`Timeouts::leeway`].
+    pub(crate) fn leeway(&self) -> Duration {
+        self.timeouts.leeway()
+    }
+
     /// Starts to watch, and waits until enough disks can be read.
     fn start(
         paths: &[PathBuf],

@@ -301,6 +301,7 @@ impl Prepared {
     pub(crate) fn start(
         self,
         pulse: Pulse,
+        silence_limit: Option<transport::SilenceLimit>,
         orders: Box<dyn Fn(Order) + Send>,
         sink: impl Fn(RingEvent) + Send + 'static,
     ) -> anyhow::Result<Ring> {
@@ -410,6 +411,7 @@ impl Prepared {
             options.local = self.options.node;
             options.lock_memory = true;
             options.pulse = Some(pulse);
+            options.silence_limit = silence_limit;
             options.versions = self.options.versions;
             let transport = Transport::start(options, clients.before(report))?;
             // Nobody else sets it.

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use crm_node::Exit;
 use crm_settings::environment::Environment;
+use membership_transport::SilenceLimit;
 use nix::sys::stat;
 use tracing::{error, info, warn};
 
@@ -23,6 +24,9 @@ use crate::host::{self, TimeoutAction};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest timeout: the daemon feeds the device about once a second.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// How long it may take, in addition to the timeout of the token, until a node that is cut off no
+/// longer feeds its watchdog.
+pub(crate) const SILENCE_NOTICED: Duration = Duration::from_secs(2);
 /// After what time without food the log says so.
 const UNFED_LOGGED: Duration = Duration::from_secs(2);
 /// What `systemctl enable sbd` creates, and `pcs stonith sbd enable`.
@@ -33,6 +37,22 @@ const SBD_ENABLED: [&str; 2] = [
 
 /// Says whether a kernel is loaded that writes a dump after a crash.
 const CRASH_KERNEL: &str = "/sys/kernel/kexec_crash_loaded";
+
+/// How long the ring may keep silent members, if this node is to stop feeding its watchdog in time when it is
+/// cut off. `leeway` is that of its SBD disks, if it has any. Otherwise it has announced a time to the others,
+/// for the timeout of the `token` that it has started with.
+pub(crate) fn silence_limit(leeway: Option<Duration>, token: Duration) -> SilenceLimit {
+    match leeway {
+        Some(leeway) => SilenceLimit {
+            time: leeway.saturating_sub(SILENCE_NOTICED),
+            remedy: "initialize the SBD disks with a longer msgwait timeout",
+        },
+        None => SilenceLimit {
+            time: token,
+            remedy: "restart the daemons one by one, so that their watchdogs are given more time",
+        },
+    }
+}
 
 mod ioctl {
     nix::ioctl_readwrite!(set_timeout, b'W', 6, libc::c_int);
@@ -444,5 +464,12 @@ mod tests {
         let left = |unfed_ms| seconds_left(Duration::from_secs(5), Duration::from_millis(unfed_ms));
         assert_eq!([0, 900, 3900].map(left), [Some(5), Some(4), Some(1)]);
         assert_eq!([4100, 9000].map(left), [None, None], "it must not be fed again");
+    }
+
+    #[test]
+    fn silence_is_limited_by_the_disks_or_else_by_the_first_token_timeout() {
+        let seconds = Duration::from_secs;
+        let limit = |leeway: Option<u64>| silence_limit(leeway.map(seconds), seconds(10)).time;
+        assert_eq!([None, Some(5), Some(2)].map(limit), [10, 3, 0].map(seconds));
     }
 }

@@ -44,6 +44,12 @@ impl Timeouts {
     pub fn msgwait(&self) -> Duration {
         Duration::from_secs(self.msgwait_s.into())
     }
+
+    /// How long a node that has missed a message may go on feeding its watchdog, and still be reset before
+    /// the sender has done waiting.
+    pub fn leeway(&self) -> Duration {
+        Duration::from_secs(self.msgwait_s.saturating_sub(self.watchdog_s).into())
+    }
 }
 
 /// The header of a disk.

@@ -45,7 +45,7 @@ impl Settings {
     /// If a node that loses its disks could outlive the time that the sender of a message waits.
     pub fn new(disks: Vec<String>, timeouts: &Timeouts) -> Result<Settings, String> {
         let Timeouts { watchdog_s, loop_s, msgwait_s, .. } = *timeouts;
-        let leeway = Duration::from_secs(msgwait_s.saturating_sub(watchdog_s).into());
+        let leeway = timeouts.leeway();
         if leeway < LEEWAY_MIN {
             return Err(format!(
                 "the disks are initialized with a msgwait timeout of {msgwait_s} s, in which a \

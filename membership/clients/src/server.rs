@@ -567,6 +567,7 @@ impl Server {
                     let members = members.iter().map(|node| node.0).collect();
                     self.tell(&to, &Event::Ring { ring: notices::ring(ring), members });
                 }
+                Effect::ToleratePauses(tolerates) => self.ring.wait().tolerate_pauses(tolerates),
                 Effect::TooSlow(id) => {
                     self.give_up(id, "it has read nothing for 5 s and is holding up all senders");
                 }

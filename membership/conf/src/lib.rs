@@ -16,7 +16,7 @@
 //! | `heartbeat_suspect` | 250 | shortest silence after which a node is suspected; adapts upwards |
 //! | `detection` | default | `fast`: a node that is missing is fenced at once, unless `token` is given |
 //! | `heartbeat_suspect_max` | 1000 | longest silence that adaptation may allow |
-//! | `heartbeat_confirm` | 100 | further silence, under probing, after which it is left out |
+//! | `heartbeat_confirm` | 100 | further silence, under probing, after which it is left out; if given, also with process groups |
 //!
 //! `votes_only: yes` in a `node {}` stands for a node without a resource manager, where others run Corosync
 //! without Pacemaker.

@@ -65,6 +65,10 @@ pub enum Effect {
         /// Its members.
         members: Vec<NodeId>,
     },
+    /// Whether the ring is to wait for a silent member as long as Corosync does: while a group has members
+    /// on several nodes. Unlike the resource manager, programs cannot give a node time to return, and the
+    /// distributed lock manager has it fenced.
+    ToleratePauses(bool),
     /// This program has not read for so long that the others no longer wait for it: end its
     /// connection.
     TooSlow(ClientId),
@@ -103,6 +107,13 @@ struct Group {
     clients: Vec<ClientId>,
 }
 
+impl Group {
+    fn spans_nodes(&self) -> bool {
+        let node = |process: &Process| process.node;
+        self.members.first().map(node) != self.members.last().map(node)
+    }
+}
+
 /// The processes of a node from another ring, as far as it has told them: groups and ids, and whether
 /// they are still there.
 type Stranger = BTreeMap<(Name, u32), bool>;
@@ -123,6 +134,8 @@ pub struct Groups {
     /// Local processes that have left or ended, which the others do not know yet. They cannot join
     /// again before that: nobody could tell the two apart.
     ending: BTreeSet<(Name, u32)>,
+    /// A group has members on several nodes.
+    spans_nodes: bool,
     pace: Pace,
     effects: VecDeque<Effect>,
 }
@@ -140,6 +153,7 @@ impl Groups {
             groups: BTreeMap::new(),
             clients: BTreeMap::new(),
             ending: BTreeSet::new(),
+            spans_nodes: false,
             pace: Pace::default(),
             effects: VecDeque::new(),
         }
@@ -294,7 +308,7 @@ impl Groups {
             group.members.retain(|process| known.contains(&process.node));
             self.effects.extend(changed(name, group, left, Vec::new()));
         }
-        self.forget_empty();
+        self.groups_changed();
         if self.known.len() == self.members.len() {
             return self.tell_ring();
         }
@@ -374,6 +388,7 @@ impl Groups {
             let (ring, members) = (self.ring, self.members.clone());
             self.effects.push_back(Effect::Ring { to: vec![client], ring, members });
         }
+        self.groups_changed();
     }
 
     fn left(&mut self, name: Name, process: Process, reason: Reason) {
@@ -393,7 +408,7 @@ impl Groups {
                 known => known.is_some(),
             });
         }
-        self.forget_empty();
+        self.groups_changed();
     }
 
     /// A member has listed its processes.
@@ -431,6 +446,7 @@ impl Groups {
         }
         self.known = self.members.iter().copied().collect();
         self.listed.clear();
+        self.groups_changed();
         self.tell_ring();
     }
 
@@ -446,8 +462,13 @@ impl Groups {
         self.effects.push_back(Effect::Broadcast(message.encode()));
     }
 
-    fn forget_empty(&mut self) {
+    /// Forgets empty groups, and decides on pauses anew.
+    fn groups_changed(&mut self) {
         self.groups.retain(|_, group| !(group.members.is_empty() && group.clients.is_empty()));
+        let spans_nodes = self.groups.values().any(Group::spans_nodes);
+        if std::mem::replace(&mut self.spans_nodes, spans_nodes) != spans_nodes {
+            self.effects.push_back(Effect::ToleratePauses(spans_nodes));
+        }
     }
 }
 

@@ -28,6 +28,8 @@ struct World {
     told: BTreeMap<ClientId, Vec<String>>,
     /// By node and group.
     since: BTreeMap<(NodeId, Name), Since>,
+    /// The nodes whose rings tolerate pauses.
+    tolerant: BTreeSet<NodeId>,
 }
 
 impl World {
@@ -41,6 +43,7 @@ impl World {
             seq: 0,
             told: BTreeMap::new(),
             since: BTreeMap::new(),
+            tolerant: BTreeSet::new(),
         };
         ids.for_each(|id| world.form(&[id]));
         world
@@ -121,6 +124,15 @@ impl World {
                 Effect::Ring { to, ring, members } => {
                     (to, format!("ring {} {members:?}", ring.seq))
                 }
+                Effect::ToleratePauses(tolerates) => {
+                    let is_new = if tolerates {
+                        self.tolerant.insert(id)
+                    } else {
+                        self.tolerant.remove(&id)
+                    };
+                    assert!(is_new, "{id} is told only of changes");
+                    continue;
+                }
                 Effect::End { .. } => continue,
                 Effect::TooSlow(client) => (vec![client], "too slow".to_owned()),
             };
@@ -133,6 +145,12 @@ impl World {
     /// Nodes that know of each other's processes in a group know all the same, and their programs have
     /// seen the same since they were last told of a change.
     fn agree(&self) {
+        for (id, groups) in &self.nodes {
+            let nodes =
+                |all: &BTreeSet<Process>| all.iter().map(|p| p.node).collect::<BTreeSet<_>>();
+            let spans = groups.all().any(|(_, members)| nodes(members).len() > 1);
+            assert_eq!(self.tolerant.contains(id), spans, "whether {id} tolerates pauses");
+        }
         for ((one, group), (told, digest, to)) in &self.since {
             let members = self.nodes[one].members(group);
             let ring = self.rings.iter().find(|ring| ring.contains(one)).unwrap();
@@ -335,4 +353,44 @@ fn all_members_that_know_each_other_see_the_same_whatever_happens() {
         let first = all(&world.nodes[&NodeId(1)]);
         assert!(world.nodes.values().all(|groups| all(groups) == first), "seed {seed}");
     }
+}
+
+#[test]
+fn all_nodes_tolerate_pauses_while_a_group_has_members_on_two() {
+    let all = [1, 2, 3].map(NodeId);
+    let mut world = World::new(3);
+    world.divide(&[all.to_vec()]);
+    for (node, pid, group) in [(1, 1, "a"), (1, 2, "a"), (2, 1, "b")] {
+        world.join(node, pid, group);
+    }
+    world.deliver_all();
+    assert!(world.tolerant.is_empty());
+    let second = world.join(2, 2, "a");
+    world.deliver_all();
+    assert_eq!(world.tolerant, all.into());
+    world.divide(&[all[..2].to_vec(), all[2..].to_vec()]);
+    assert_eq!(world.tolerant, [all[0], all[1]].into());
+    world.form(&all);
+    world.deliver_all();
+    assert_eq!(world.tolerant, all.into());
+    world.end(second, NodeId(2));
+    world.deliver_all();
+    assert!(world.tolerant.is_empty());
+}
+
+/// `dlm_controld` starts a lock space once it has the id of the ring, with the members that it knows then.
+#[test]
+fn a_process_that_joins_during_a_merge_gets_the_ring_after_all_members() {
+    let mut world = World::new(2);
+    world.join(1, 1, "g");
+    world.deliver_all();
+    let (client, groups) = (ClientId(202), world.nodes.get_mut(&NodeId(2)).unwrap());
+    groups.connected(client);
+    groups.join(client, name("g"), 2, true).unwrap();
+    world.carry_out(NodeId(2));
+    world.divide(&[ids([1, 2])]);
+    world.deliver(NodeId(2));
+    assert_eq!(world.news(client), ["1: - +2/2 Joined"]);
+    world.deliver_all();
+    assert_eq!(world.news(client), ["2: - +1/1 NodeUp", "ring 12 [NodeId(1), NodeId(2)]"]);
 }

@@ -78,6 +78,10 @@ pub enum Input {
     /// Use another configuration from now on. All members have to receive it at the same point of
     /// the order.
     Configure(Box<Configuration>),
+    /// Whether a silent member keeps its place for [`Timing::tolerated`](crate::Timing::tolerated), during
+    /// which nothing is delivered. It applies to those that fall silent from now on. All members should be
+    /// told the same: the first one that gives a member up decides.
+    ToleratePauses(bool),
     /// Another key, of an encrypted ring.
     Key(KeyChange),
     /// Leave the ring; the machine does nothing afterwards.
@@ -390,6 +394,8 @@ pub struct Totem {
     /// So many visits of the token are missing until it is certain that the ring has not continued
     /// without us during a pause. Until then we send no messages.
     pub(crate) doubt: u8,
+    /// When the token arrived last.
+    pub(crate) visited_at: Instant,
     /// Peers that should get an extra heartbeat soon.
     pub(crate) tell: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
@@ -406,6 +412,8 @@ pub struct Totem {
     start_latest: Instant,
     /// Until then the ring is left in peace by nodes that could join it.
     pub(crate) merge_after: Instant,
+    /// See [`Input::ToleratePauses`].
+    tolerates_pauses: bool,
     pub(crate) attachment: Vec<u8>,
     pub(crate) effects: Effects,
     /// The datagrams of one frame, which come before them.
@@ -455,6 +463,7 @@ impl Totem {
             wanted: false,
             stalled: None,
             doubt: 0,
+            visited_at: now,
             tell: BTreeSet::new(),
             last_heartbeat: now,
             measured: 0,
@@ -465,6 +474,7 @@ impl Totem {
             turn: 0,
             start_latest: now,
             merge_after: now,
+            tolerates_pauses: false,
             attachment: Vec::new(),
             effects: Effects::default(),
             first: Effects::default(),
@@ -485,6 +495,7 @@ impl Totem {
                 self.attachment = bytes;
             }
             Input::Configure(new) => self.configure(*new),
+            Input::ToleratePauses(tolerates) => self.tolerates_pauses = tolerates,
             Input::Key(change) => self.change_key(change),
             Input::Leave => self.leave(),
             Input::PortClosed(_) if paused => {}
@@ -618,9 +629,11 @@ impl Totem {
         self.ask_for_token();
     }
 
-    /// How long the token may take after a pause.
+    /// How long the token may take after a pause. While pauses are tolerated, the others still wait for
+    /// this node, which may not be reachable yet, as after a live migration.
     pub(crate) fn doubt_time(&self) -> Duration {
-        self.settings.timing.suspect + self.round()
+        let rest = self.tolerated().saturating_sub(self.now.since(self.visited_at));
+        rest.max(self.settings.timing.suspect + self.round())
     }
 
     fn finish(&mut self) {

@@ -41,6 +41,9 @@ pub struct Timing {
     /// A suspected peer that stays silent for this long is given up. It has more time in a cluster of more than
     /// 32 nodes.
     pub confirm: Duration,
+    /// The silence after which a peer is given up at the earliest while pauses are tolerated; see
+    /// [`Input::ToleratePauses`](crate::Input::ToleratePauses).
+    pub tolerated: Duration,
     /// Interval of probes to a suspected peer.
     pub probe: Duration,
     /// Without a token for this long, a new ring is formed.
@@ -71,6 +74,7 @@ impl Default for Timing {
             suspect: ms(250),
             suspect_max: ms(1000),
             confirm: ms(100),
+            tolerated: ms(3000),
             probe: ms(10),
             token: ms(3000),
             token_retransmit: ms(8),

@@ -5,6 +5,7 @@ mod effects;
 mod reload;
 mod settings;
 mod status;
+mod tolerance;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -30,7 +31,7 @@ use crate::mail::Mailbox;
 use crate::pulse::Pulse;
 use crate::realtime;
 use crate::shared::{
-    Event, GROUPS_MAX, Options, Reload, Shared, Sink, StartError, Status, silence,
+    Event, GROUPS_MAX, Options, Reload, Shared, SilenceLimit, Sink, StartError, Status, silence,
 };
 use crate::socket::{LinkSocket, Train};
 use crate::state::{self, Saved};
@@ -132,6 +133,9 @@ pub(crate) struct Driver {
     rejected: (u64, Option<Instant>),
     /// The vote counter has a new attachment for the next view.
     attach: bool,
+    /// What the machine was told last about pauses.
+    tolerates_pauses: bool,
+    silence_limit: Option<SilenceLimit>,
     /// The data waiting in the sockets is outdated.
     discarding: bool,
     done: bool,
@@ -180,7 +184,7 @@ impl Driver {
     ) -> Result<Driver, StartError> {
         let Wiring { shared, mail, sink } = wiring;
         let Options { config, config_file, key: key_option, state_dir, lock_memory, .. } = options;
-        let Options { pulse, versions, .. } = options;
+        let Options { pulse, versions, silence_limit, .. } = options;
         let (places, unresolved) = address::resolve_nodes(&config, me)?;
         let mut sockets = Vec::new();
         let mut v6 = false;
@@ -199,6 +203,7 @@ impl Driver {
         let salt = keyfile::random_u64()?;
         let saved = saved.start_with(reload::number_of(&config));
         let mut settings = settings(&config, me, key, saved, salt, &sockets, v6);
+        settings.timing.tolerated = tolerance::tolerated(&config, silence_limit).0;
         settings.versions = versions;
         let views = Views::new(rules(&config, me));
         let saver = state::Writer::start(state_dir)?;
@@ -230,6 +235,8 @@ impl Driver {
             answered: false,
             rejected: (0, None),
             attach: true,
+            tolerates_pauses: false,
+            silence_limit,
             discarding: false,
             done: false,
             config,
@@ -474,6 +481,7 @@ impl Driver {
             self.attach = true;
             self.drain();
         }
+        self.follow_tolerance();
         let mut inbox = std::mem::take(&mut self.inbox);
         self.mail.take(&mut inbox);
         for mail in inbox.drain(..) {

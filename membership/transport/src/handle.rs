@@ -162,6 +162,7 @@ impl Transport {
             wants_ready: AtomicBool::new(false),
             groups_want_room: AtomicBool::new(false),
             synced: AtomicU64::new(0),
+            tolerates_pauses: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             pulse: Pulse::new(THREAD_LIMIT),
         });
@@ -192,6 +193,14 @@ impl Transport {
     /// Wakes the ring's thread for what was submitted to the groups. It may take the processor from the caller,
     /// so that should have submitted all that it has.
     pub fn wake(&self) {
+        self.shared.ring_bell();
+    }
+
+    /// Whether a silent member keeps its place for the token timeout, as with Corosync, or as much of it
+    /// as [`Options::silence_limit`] and a quorum device allow. Without effect if `corosync.conf` has
+    /// `heartbeat_confirm`, or `detection: fast` and no `token`.
+    pub fn tolerate_pauses(&self, tolerates: bool) {
+        self.shared.tolerates_pauses.store(tolerates, Ordering::Release);
         self.shared.ring_bell();
     }
 

@@ -47,6 +47,18 @@ pub struct Options {
     pub pulse: Option<Pulse>,
     /// The versions of the protocol between nodes to offer.
     pub versions: Versions,
+    /// A limit for [`crate::Transport::tolerate_pauses`].
+    pub silence_limit: Option<SilenceLimit>,
+}
+
+/// How long the ring may keep a silent member without endangering something that relies on this node
+/// noticing that it is cut off.
+#[derive(Clone, Copy, Debug)]
+pub struct SilenceLimit {
+    /// The time.
+    pub time: Duration,
+    /// What an operator can do to raise it, for the log: "raise X".
+    pub remedy: &'static str,
 }
 
 impl Options {
@@ -62,6 +74,7 @@ impl Options {
             lock_memory: false,
             pulse: None,
             versions: PROTOCOL,
+            silence_limit: None,
         }
     }
 }
@@ -245,6 +258,8 @@ pub(crate) struct Shared {
     /// The view of the latest call of [`Transport::synced`](crate::Transport::synced), until the
     /// thread has seen it; else 0.
     pub(crate) synced: AtomicU64,
+    /// See [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses).
+    pub(crate) tolerates_pauses: AtomicBool,
     pub(crate) stopped: AtomicBool,
     /// That of the ring's thread.
     pub(crate) pulse: Pulse,

@@ -199,6 +199,12 @@ fn two_hosts_lock_and_write_one_file_system() {
 
     hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 2 -J 8 /dev/ubda");
     hosts.on_both("mount -t gfs2 /dev/ubda /run/data");
+
+    // The lock manager would have the node fenced if it heard of a pause.
+    hosts.must("node2", "set -- $(pidof systole) && kill -STOP $@ && sleep 0.8 && kill -CONT $@");
+    hosts.must("node2", "systole property set cluster-recheck-interval=7min");
+    hosts.on_both("dlm_tool dump >/run/dump && ! grep 'nodedown [1-9]' /run/dump");
+
     hosts.share_a_file();
 }
 

@@ -202,15 +202,23 @@ pub(crate) struct Network {
     pub(crate) encrypted: bool,
     /// Whether `corosync.conf` has only the addresses of the nodes.
     pub(crate) unnamed: bool,
+    /// For how long the ring keeps a silent member while programs on several hosts are in a group. They nearly
+    /// always are, so this is zero in most runs, as if `corosync.conf` had `heartbeat_confirm`.
+    pub(crate) tolerated: Duration,
 }
 
 impl Network {
-    /// The network of a seed: two links in one of three runs, encryption in one of six, and nodes
-    /// without configured names in one of five.
+    /// The network of a seed: two links in one of three runs, encryption in one of six, nodes
+    /// without configured names in one of five, and tolerated pauses in about one of six.
     fn of(seed: u64) -> Network {
         Network {
             links: 1 + u8::from(seed % 3 == 2),
             encrypted: seed % 6 == 3,
+            tolerated: if seed > resources::PLAYED && seed % 23 < 4 {
+                host::PATIENCE
+            } else {
+                Duration::ZERO
+            },
             unnamed: seed % 5 == 4,
         }
     }

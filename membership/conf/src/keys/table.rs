@@ -116,7 +116,8 @@ pub const KEYS: &[Key] = &[
     key("totem", "heartbeat_suspect_max", Kind::Millis, "1000")
         .about("The longest silence that may be tolerated on a slow network"),
     key("totem", "heartbeat_confirm", Kind::Millis, "100").about(
-        "How long a suspected node has to answer; 25 ms more for each node from the 33rd on",
+        "How long a suspected node has to answer; 25 ms more for each node from the 33rd on. Unless this is \
+         given, it has the rest of the token timeout while a process group has members on several nodes",
     ),
     key("totem", "threads", ANY, "0").about("Threads for encryption").idle(ONE_THREAD),
     key("totem", "vsftype", Kind::Text, "")

@@ -33,9 +33,19 @@ impl Totem {
         self.peers.len() <= NEIGHBOURS
     }
 
-    /// How long a suspect may stay silent before it is given up. A change of a large membership gives all of
-    /// its nodes so much to do that some answer late, and leaving these out would be the next change.
+    /// How long a suspect may stay silent before it is given up.
     pub(crate) fn confirm(&self) -> Duration {
+        self.answer_time().max(self.tolerated().saturating_sub(self.settings.timing.suspect))
+    }
+
+    /// How long a pause may be; zero unless pauses are tolerated.
+    pub(crate) fn tolerated(&self) -> Duration {
+        if self.tolerates_pauses { self.settings.timing.tolerated } else { Duration::ZERO }
+    }
+
+    /// How long a node that works may take to answer a probe. A change of a large membership gives all of
+    /// its nodes so much to do that some answer late, and leaving these out would be the next change.
+    fn answer_time(&self) -> Duration {
         let count = u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX);
         self.settings.timing.confirm + MORE_TIME * count.saturating_sub(MANY)
     }
@@ -113,7 +123,7 @@ impl Totem {
         let interval = if self.all_are_neighbours() {
             timing.probe
         } else {
-            timing.probe.max(self.confirm() / PROBES)
+            timing.probe.max(self.answer_time() / PROBES)
         };
         let suspects = self.suspects();
         self.timers.probe = (!suspects.is_empty()).then(|| now + interval);

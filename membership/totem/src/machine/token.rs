@@ -125,6 +125,7 @@ impl Totem {
         self.timers.wake = None;
         self.timers.hold = None;
         self.doubt = self.doubt.saturating_sub(1);
+        self.visited_at = self.now;
         self.ring.complete |= self.phase == Phase::Operational;
         let limit = match self.phase {
             Phase::Recovery => self.settings.timing.commit,

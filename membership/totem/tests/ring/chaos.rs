@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use membership_base::{NodeId, Rng, Versions};
-use membership_totem::Guarantee;
+use membership_totem::{Guarantee, Input};
 
 use crate::world::{Attacker, Entry, World, ms};
 use crate::{ids, seeds};
@@ -22,8 +22,12 @@ fn disturb(mut world: World, seed: u64, count: u32) -> World {
     world.start_all();
     world.loss_per_mille = rng.below(4) * 70;
     world.delay = (ms(0), Duration::from_micros(100 + rng.below(20_000)));
-    for _ in 0..rng.below(120) {
+    for step in 0..rng.below(120) {
         let id = NodeId(1 + rng.below(u64::from(count)) as u32);
+        // Members need not agree on that.
+        if seed % 3 == 2 {
+            world.input(id, Input::ToleratePauses(step % 8 != 7));
+        }
         match rng.below(100) {
             0..=64 => {
                 let guarantee = if rng.chance(400) { Guarantee::Safe } else { Guarantee::Agreed };

@@ -12,6 +12,7 @@ mod flow;
 mod forged;
 mod links;
 mod outages;
+mod tolerance;
 mod versions;
 mod world;
 

@@ -541,7 +541,11 @@ impl Driver {
         self.readable.clear();
         let v6 = self.places.iter().any(|((node, _), place)| *node == self.me && place.is_ipv6());
         let s = settings(&self.config, self.me, None, self.saved, 0, &self.sockets, v6);
-        let Settings { nodes, timing, window, visit, link_mode, link_priority, .. } = s;
+        let Settings { nodes, mut timing, window, visit, link_mode, link_priority, .. } = s;
+        timing.tolerated = super::tolerance::tolerated(&self.config, self.silence_limit).0;
+        if self.tolerates_pauses {
+            self.log_tolerance();
+        }
         let reform = std::mem::take(&mut self.agreed_before);
         let new = Configuration { nodes, timing, window, visit, link_mode, link_priority, reform };
         Some(Input::Configure(Box::new(new)))

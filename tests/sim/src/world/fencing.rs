@@ -127,7 +127,8 @@ impl World {
         let bad = self.faults.agents_fail_per_mille + self.faults.agents_hang_per_mille > 0;
         let daemon = self.hosts[&by].daemon.as_ref().filter(|_| host.daemon.is_some() && !bad);
         let since = daemon.and_then(|daemon| daemon.absences.since(target));
-        let is_cut = |since| host.cut_at.is_some_and(|at| at + Duration::from_secs(2) > since);
+        let noticed = Duration::from_secs(2) + self.network.tolerated;
+        let is_cut = |since| host.cut_at.is_some_and(|at| at + noticed > since);
         let Some(since) = since.filter(|since| !is_cut(*since)) else { return };
         let waited = self.now.since(since);
         // A node without a configured name counts as absent until it has told it, and absences add up.

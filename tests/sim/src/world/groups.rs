@@ -2,7 +2,7 @@
 
 use membership_base::{Delivered, Guarantee, NodeId, Rng};
 use membership_cpg::{ClientId, Effect, Groups, Name, RingId};
-use membership_totem::RingView;
+use membership_totem::{Input, RingView};
 
 use super::World;
 use crate::check::Point;
@@ -82,7 +82,7 @@ impl World {
 
     fn tell_programs(&mut self, id: NodeId) {
         // To send something may deliver it at once, and what came before has to be told first.
-        let mut to_send = Vec::new();
+        let (mut to_send, mut tolerates) = (Vec::new(), None);
         while let Some(daemon) = &mut self.host(id).daemon {
             let at = daemon.programs.at;
             match daemon.programs.groups.poll_effect() {
@@ -95,9 +95,14 @@ impl World {
                 Some(Effect::Message { group, from, bytes, start, .. }) => {
                     self.checker.group_message(id, at, &group, from, &bytes[start..]);
                 }
+                Some(Effect::ToleratePauses(new)) => tolerates = Some(new),
                 Some(_) => {}
                 None => break,
             }
+        }
+        let now = self.now;
+        if let Some((daemon, tolerates)) = self.host(id).daemon.as_mut().zip(tolerates) {
+            daemon.totem.handle(now, Input::ToleratePauses(tolerates));
         }
         to_send.into_iter().for_each(|bytes| self.submit(id, bytes, Guarantee::Agreed));
     }

@@ -194,6 +194,8 @@ impl Host {
         settings.incarnation = incarnation;
         settings.versions = self.release.versions();
         settings.salt = incarnation.0.wrapping_mul(0x9e37_79b9);
+        settings.timing.tolerated = network.tolerated;
+        settings.timing.token = settings.timing.token.max(network.tolerated);
         settings.ring_seq = self.disk.ring_seq;
         let cib = self.disk.load().expect("what was written in order can be read");
         let recorder = Recorder::new(&cib);

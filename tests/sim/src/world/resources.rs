@@ -30,9 +30,9 @@ pub(super) const CLONED: [&str; 3] = ["net", "mnt", "pg"];
 /// The instances of `lb`, a clone that tells them apart. Each runs once, and a node takes two of them.
 const NUMBERED: [&str; 3] = ["lb:0", "lb:1", "lb:2"];
 
-/// Seeds up to this one are played by tests and scripts, and have neither clones on remote nodes nor
-/// bundles.
-const PLAYED: u64 = 30;
+/// Seeds up to this one are played by tests and scripts, and have no clones on remote nodes, bundles
+/// or tolerated pauses.
+pub(super) const PLAYED: u64 = 30;
 
 /// The optional resources of a run: with all of them, every run would take too long.
 #[derive(Clone, Copy)]

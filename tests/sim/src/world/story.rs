@@ -237,7 +237,7 @@ impl World {
         }
         world.checker = Checker::new(world.rules.clone());
         let links = find("links").first().map_or(1, |n| n[0].parse().expect("a number of links"));
-        world.network = Network { links, encrypted: false, unnamed: false };
+        world.network = Network { links, encrypted: false, unnamed: false, tolerated: ms(0) };
         world.calm = true;
         world.boot_takes = ms(1000);
         for id in world.names.keys().copied().collect::<Vec<_>>() {
