@@ -44,7 +44,7 @@ case $(grep ^action=) in
 esac
 END
 chmod +x "$HA_SBIN_DIR/fence_lab"
-systole --force stonith create power fence_lab pcmk_host_list=node1,node2
+systole --force stonith create power fence_lab pcmk_host_list=node1,node2,node3
 daemon="dlm_controld --foreground --enable_startup_fencing 0 --post_join_delay 3"
 systole resource create dlm ocf:systole:process \
     "command=/usr/bin/env PATH=$PATH LD_LIBRARY_PATH=$LD_LIBRARY_PATH $daemon" \
@@ -79,9 +79,25 @@ for $number (1 .. 8) {
     exec "touch", "/run/locked.$number";
 }' >/run/perl.log 2>&1"#;
 
-const NODES: [&str; 2] = ["node1", "node2"];
+/// Mounts GFS2, and keeps adding lines to a file under its lock: the number of lines before, and the host.
+const KEEP_WRITING: &str = r#"set -e
+mount -t gfs2 /dev/ubda /run/data
+perl -e '
+for (;;) {
+    open LOG, ">>", "/run/data/log" or die;
+    flock LOG, 2 or die;
+    open ALL, "<", "/run/data/log" or die;
+    $count = () = <ALL>;
+    syswrite LOG, "$count $ARGV[0]\n";
+    close LOG;
+    select undef, undef, undef, 0.05;
+}' $(hostname) >/run/writer.log 2>&1 &
+"#;
 
-/// Two guests with the lock manager, and the disks `/dev/ubda` and `/dev/ubdb` in common.
+/// Succeeds if the lock manager has never lost a node.
+const NOBODY_WAS_LOST: &str = "dlm_tool dump >/run/dump && ! grep 'nodedown [1-9]' /run/dump";
+
+/// Guests with the lock manager, and the disks `/dev/ubda` and `/dev/ubdb` in common.
 struct Hosts {
     guests: Guests,
     /// Commands that make the programs and their libraries known.
@@ -90,7 +106,7 @@ struct Hosts {
 }
 
 impl Hosts {
-    fn start(name: &str) -> Hosts {
+    fn start(name: &str, count: usize) -> Hosts {
         let folder = tempfile::tempdir().unwrap();
         client_libraries(folder.path()).unwrap();
         let disks = [0, 1].map(|number| {
@@ -109,9 +125,9 @@ impl Hosts {
             unpacked("lib/x86_64-linux-gnu"),
             unpacked("sbin"),
         );
-        let guests = Guests::start(name, 2, &disks.join(" ")).unwrap();
+        let guests = Guests::start(name, count, &disks.join(" ")).unwrap();
         let hosts = Hosts { guests, environment, _folder: folder };
-        hosts.on_both(PREPARE);
+        hosts.on_all(PREPARE);
         hosts.must("node1", CONFIGURE);
         hosts.wait_for_lock_managers();
         hosts
@@ -119,9 +135,40 @@ impl Hosts {
 
     /// Before that, the kernel has no addresses for the nodes.
     fn wait_for_lock_managers(&self) {
-        for node in NODES {
-            let both = "test $(dlm_tool status | grep -c '^node [12] M') = 2";
-            self.wait("the lock manager knows both nodes", node, both);
+        let count = self.nodes().len();
+        let all = format!("test $(dlm_tool status | grep -c '^node [0-9] M') = {count}");
+        for node in self.nodes() {
+            self.wait("the lock manager knows all nodes", node, &all);
+        }
+    }
+
+    fn nodes(&self) -> Vec<&str> {
+        self.guests.cluster.nodes().iter().map(String::as_str).collect()
+    }
+
+    /// Stops the daemon of a node for so many seconds.
+    fn pause(&self, node: &str, seconds: f32) {
+        let script =
+            format!("set -- $(pidof systole); kill -STOP $@; sleep {seconds}; kill -CONT $@");
+        self.must(node, &script);
+    }
+
+    /// A fenced host returns. Its lock manager may have been started before the modules were there.
+    fn bring_back(&self, node: &str) {
+        self.guests.cluster.power_on(node).unwrap();
+        self.guests.wait_complete();
+        self.must(node, PREPARE);
+        self.must(node, "systole resource cleanup dlm");
+        self.wait_for_lock_managers();
+    }
+
+    /// Each of these adds further lines, with [`KEEP_WRITING`].
+    fn wait_for_writers(&self, nodes: &[&str]) {
+        for node in nodes {
+            let count = format!("grep -c {node} /run/data/log");
+            self.wait("the file can be read", "node1", &format!("{count} >/run/count"));
+            let more = format!("test $({count}) -gt $(cat /run/count)");
+            self.wait(&format!("{node} goes on writing"), "node1", &more);
         }
     }
 
@@ -135,8 +182,8 @@ impl Hosts {
     }
 
     #[track_caller]
-    fn on_both(&self, script: &str) {
-        for node in NODES {
+    fn on_all(&self, script: &str) {
+        for node in self.nodes() {
             self.must(node, script);
         }
     }
@@ -192,18 +239,18 @@ fn two_hosts_lock_and_write_one_file_system() {
     if !asked_for() {
         return;
     }
-    let hosts = Hosts::start("locks");
+    let hosts = Hosts::start("locks", 2);
     // A lock space of its own, as programs use it.
-    hosts.on_both("dlm_tool join orders >/run/join.log 2>&1 &");
+    hosts.on_all("dlm_tool join orders >/run/join.log 2>&1 &");
     hosts.wait("both are in the lock space", "node1", "dlm_tool ls orders | grep 'members  *1 2'");
 
     hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 2 -J 8 /dev/ubda");
-    hosts.on_both("mount -t gfs2 /dev/ubda /run/data");
+    hosts.on_all("mount -t gfs2 /dev/ubda /run/data");
 
     // The lock manager would have the node fenced if it heard of a pause.
-    hosts.must("node2", "set -- $(pidof systole) && kill -STOP $@ && sleep 0.8 && kill -CONT $@");
+    hosts.pause("node2", 0.8);
     hosts.must("node2", "systole property set cluster-recheck-interval=7min");
-    hosts.on_both("dlm_tool dump >/run/dump && ! grep 'nodedown [1-9]' /run/dump");
+    hosts.on_all(NOBODY_WAS_LOST);
 
     hosts.share_a_file();
 }
@@ -214,9 +261,9 @@ fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
     if !asked_for() {
         return;
     }
-    let hosts = Hosts::start("volumes");
-    hosts.on_both(VOLUMES);
-    for node in NODES {
+    let hosts = Hosts::start("volumes", 2);
+    hosts.on_all(VOLUMES);
+    for node in hosts.nodes() {
         hosts.wait("lvmlockd answers", node, "lvmlockctl --info");
     }
     hosts.must(
@@ -228,25 +275,64 @@ fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
     let refused = hosts.ask("node1", activate).unwrap_err().to_string();
     assert!(refused.contains("locked by other host"), "{refused}");
 
-    hosts.on_both(OCFS2);
+    hosts.on_all(OCFS2);
     hosts.must(
         "node1",
         "mkfs.ocfs2 --cluster-stack=pcmk --cluster-name=lab -N 2 -J size=8M /dev/ubda",
     );
     let mount = "mount.ocfs2 /dev/ubda /run/data";
-    hosts.on_both(mount);
+    hosts.on_all(mount);
     hosts.share_a_file();
     hosts.must("node1", activate);
 
-    // The fenced host returns. Its lock manager may have been started before the modules were there.
-    hosts.guests.cluster.power_on("node2").unwrap();
-    hosts.guests.wait_complete();
-    hosts.must("node2", PREPARE);
-    hosts.must("node2", "systole resource cleanup dlm");
-    hosts.wait_for_lock_managers();
+    hosts.bring_back("node2");
     hosts.must("node2", OCFS2);
-    hosts.on_both(mount);
+    hosts.on_all(mount);
     assert_eq!(hosts.must("node2", "cat /run/data/file"), "written by node1\nmore\n");
     hosts.must("node2", "echo back >>/run/data/file && umount /run/data");
     assert_eq!(hosts.must("node1", "tail -1 /run/data/file"), "back\n");
+}
+
+#[test]
+#[ignore = "takes four minutes, and what it tests rarely changes"]
+fn three_hosts_write_one_file_through_pauses_partitions_and_losses() {
+    if !asked_for() {
+        return;
+    }
+    let hosts = Hosts::start("writers", 3);
+    let (cluster, all) = (&hosts.guests.cluster, hosts.nodes());
+    hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 3 -J 8 /dev/ubda");
+    hosts.on_all(KEEP_WRITING);
+
+    // A guest is behind a bridge on its host.
+    let (unplug, plug) = ("ip link set eth0 nomaster", "ip link set eth0 master both");
+    for (node, seconds) in [("node2", 0.5), ("node1", 1.5), ("node3", 2.5)] {
+        hosts.pause(node, seconds);
+        hosts.wait_for_writers(&all);
+        cluster.sh(node, &format!("{unplug}; sleep {seconds}; {plug}")).unwrap();
+        hosts.wait_for_writers(&all);
+        hosts.on_all(NOBODY_WAS_LOST);
+    }
+
+    for (node, other, has_power) in [("node3", "node2", false), ("node2", "node3", true)] {
+        let rest = ["node1", other];
+        let on_rest = |script| rest.map(|node| hosts.ask(node, script).is_ok());
+        assert_eq!(on_rest("rm -f /run/asked /run/off"), [true; 2]);
+        if has_power {
+            cluster.sh(node, unplug).unwrap();
+        } else {
+            cluster.power_off(node).unwrap();
+        }
+        cluster.wait("it is being fenced", || on_rest("test -e /run/asked").contains(&true));
+        if has_power {
+            cluster.power_off(node).unwrap();
+        }
+        assert_eq!(on_rest("touch /run/off"), [true; 2]);
+        hosts.wait_for_writers(&rest);
+        hosts.bring_back(node);
+        hosts.must(node, KEEP_WRITING);
+        hosts.wait_for_writers(&all);
+    }
+    let misnumbered = "flock /run/data/log awk '$1 != NR - 1' /run/data/log";
+    assert_eq!(hosts.must("node1", misnumbered), "");
 }
