@@ -46,7 +46,7 @@ impl Timeouts {
     }
 
     /// How long a node that has missed a message may go on feeding its watchdog, and still be reset before
-    /// the sender has done waiting.
+    /// the sender stops waiting.
     pub fn leeway(&self) -> Duration {
         Duration::from_secs(self.msgwait_s.saturating_sub(self.watchdog_s).into())
     }

@@ -462,7 +462,7 @@ impl Groups {
         self.effects.push_back(Effect::Broadcast(message.encode()));
     }
 
-    /// Forgets empty groups, and decides on pauses anew.
+    /// Drops empty groups, and checks again whether the ring should tolerate pauses.
     fn groups_changed(&mut self) {
         self.groups.retain(|_, group| !(group.members.is_empty() && group.clients.is_empty()));
         let spans_nodes = self.groups.values().any(Group::spans_nodes);
