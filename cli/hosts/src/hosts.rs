@@ -172,10 +172,15 @@ impl Hosts {
         Ok(())
     }
 
-    /// Process 1 of a host, as this process sees it.
-    fn init(&self, name: &str) -> Result<i32, Error> {
+    /// Process 1 of a host that is on, as this process numbers it. Only this one lives as long as the host.
+    pub fn init(&self, name: &str) -> Result<i32, Error> {
         let init = lock(&self.inner.hosts[self.at(name)?]).init();
         init.ok_or_else(|| Error::Off(name.to_owned()))
+    }
+
+    /// Where the machine sees the root folder of a host, until that is switched off.
+    pub fn root(&self, name: &str) -> Result<PathBuf, Error> {
+        Ok(format!("/proc/{}/root", self.init(name)?).into())
     }
 
     /// The network namespace of a host that is on. The handle keeps it alive even when the host
@@ -227,7 +232,8 @@ impl Hosts {
         Ok((init, host.config.env.clone()))
     }
 
-    /// All processes of a host with their command lines, as this process numbers them.
+    /// All processes of a host with their command lines, as this process numbers them. Their order says
+    /// nothing about their age, as process ids wrap around.
     pub fn processes(&self, name: &str) -> Result<Vec<(i32, String)>, Error> {
         let pids = exec::processes(self.init(name)?);
         Ok(pids.into_iter().map(|pid| (pid, exec::command_line(pid))).collect())

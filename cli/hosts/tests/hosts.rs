@@ -152,7 +152,7 @@ fn hosts_live_and_die() {
     assert!(!run("alpha", "test -e /run/mark").success(), "/run is empty after a power cycle");
     assert!(run("alpha", "test -e /var/lib/systole-test/mark").success(), "the disk is not");
     // A host whose process 1 ends is off.
-    let init = hosts.processes("alpha").unwrap().iter().map(|(pid, _)| *pid).min().unwrap();
+    let init = hosts.init("alpha").unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(init), Signal::SIGKILL).unwrap();
     until("the host is seen to be off", || !hosts.is_on("alpha").unwrap());
     hosts.power_on("alpha").unwrap();

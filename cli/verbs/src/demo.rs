@@ -195,9 +195,7 @@ impl Demo {
 
     /// The folder of a node's socket, as seen from outside of the host.
     fn run_dir(&self, node: &str) -> anyhow::Result<PathBuf> {
-        let processes = self.hosts.processes(node)?;
-        let (pid, _) = processes.first().with_context(|| format!("nothing runs on {node}"))?;
-        Ok(PathBuf::from(format!("/proc/{pid}/root/run/systole")))
+        Ok(self.hosts.root(node)?.join("run/systole"))
     }
 
     fn client_of(&self, node: &str) -> anyhow::Result<Client> {
@@ -394,7 +392,7 @@ impl Demo {
             let dir = self.run_dir(node)?;
             say(&format!("  SYSTOLE_RUN_DIR={} {exe} {words}", dir.display()));
         }
-        let (client, _) = *self.hosts.processes(CLIENT)?.first().context("the client is on")?;
+        let client = self.hosts.init(CLIENT)?;
         let user = if self.is_root { "" } else { " --user --preserve-credentials" };
         let enter = format!("nsenter --target {client}{user} --net");
         say("\nFrom the client host:\n");

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::Context;
 use crm_api::{Event, EventKind, Request, Response};
 use crm_ipc::Client;
 use tests_lab::Cluster;
@@ -16,9 +15,7 @@ pub(crate) fn client_of(cluster: &Cluster, node: &str) -> anyhow::Result<Client>
 
 /// The folder with the socket of a node's daemon, as seen from the machine.
 pub(crate) fn run_dir_of(cluster: &Cluster, node: &str) -> anyhow::Result<PathBuf> {
-    let processes = cluster.processes(node)?;
-    let (pid, _) = processes.first().with_context(|| format!("nothing runs on {node}"))?;
-    Ok(PathBuf::from(format!("/proc/{pid}/root/run/systole")))
+    Ok(cluster.root(node)?.join("run/systole"))
 }
 
 /// Receives events of a node's daemon from now on.

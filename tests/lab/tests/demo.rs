@@ -1,7 +1,8 @@
 //! The demo, as root and as an ordinary user: its output, and that nothing is left behind. Runs
 //! only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
@@ -70,13 +71,18 @@ impl Place {
         all_processes().filter(is_ours).collect()
     }
 
+    /// The namespaces of its hosts.
+    fn namespaces(&self) -> Namespaces {
+        self.processes().into_iter().flat_map(namespaces_of).collect()
+    }
+
     #[track_caller]
-    fn assert_nothing_left(&self, namespaces: &BTreeSet<String>) {
+    fn assert_nothing_left(&self, namespaces: &Namespaces) {
         let began = Instant::now();
         let left = || -> Vec<i32> {
-            let others = all_processes();
-            let inside = others.filter(|pid| !namespaces_of(*pid).is_disjoint(namespaces));
-            self.processes().into_iter().chain(inside).collect()
+            let is_inside =
+                |pid: &i32| namespaces_of(*pid).keys().any(|id| namespaces.contains_key(id));
+            self.processes().into_iter().chain(all_processes().filter(is_inside)).collect()
         };
         // A killed process takes a moment to end.
         while !left().is_empty() && began.elapsed() < PATIENCE {
@@ -93,14 +99,20 @@ fn all_processes() -> impl Iterator<Item = i32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
+/// Namespaces by their numbers. They are kept open, or a host of another test could get the same number.
+type Namespaces = BTreeMap<u64, File>;
+
 /// The namespaces that a process does not share with this one.
-fn namespaces_of(pid: i32) -> BTreeSet<String> {
-    let of = |who: &str| -> BTreeSet<String> {
-        let kinds = ["net", "mnt", "pid", "uts", "ipc", "user"].into_iter();
-        let link = |kind| std::fs::read_link(format!("/proc/{who}/ns/{kind}")).ok();
-        kinds.filter_map(link).map(|link| link.to_string_lossy().into_owned()).collect()
+fn namespaces_of(pid: i32) -> Namespaces {
+    let of = |who: &str| -> Namespaces {
+        let open = |kind| {
+            let file = File::open(format!("/proc/{who}/ns/{kind}")).ok()?;
+            Some((file.metadata().ok()?.ino(), file))
+        };
+        ["net", "mnt", "pid", "uts", "ipc", "user"].into_iter().filter_map(open).collect()
     };
-    of(&pid.to_string()).difference(&of("self")).cloned().collect()
+    let own = of("self");
+    of(&pid.to_string()).into_iter().filter(|(id, _)| !own.contains_key(id)).collect()
 }
 
 /// A running demo.
@@ -112,12 +124,14 @@ struct Demo {
 impl Demo {
     fn start(place: &Place, words: &[&str]) -> Self {
         let mut command = place.command(place.program());
-        command.arg("demo").args(words).stdout(Stdio::piped());
-        let mut child = command.spawn().unwrap();
+        // Its errors belong to what a failing test shows.
+        let (output, input) = std::io::pipe().unwrap();
+        command.arg("demo").args(words).stdout(input.try_clone().unwrap()).stderr(input);
+        let child = command.spawn().unwrap();
         let text = Arc::new(Mutex::new(String::new()));
-        let (stdout, sink) = (child.stdout.take().unwrap(), Arc::clone(&text));
+        let sink = Arc::clone(&text);
         std::thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+            for line in BufReader::new(output).lines().map_while(Result::ok) {
                 let mut sink = sink.lock().unwrap_or_else(PoisonError::into_inner);
                 sink.push_str(&line);
                 sink.push('\n');
@@ -194,13 +208,19 @@ fn is_tried(user: u32) {
     demo.wait_for(|text| text.contains("Logs: "), "the end of the show");
     let text = demo.text();
     shows_a_failover(&text);
-    let namespaces: BTreeSet<String> =
-        place.processes().into_iter().flat_map(namespaces_of).collect();
+    let namespaces = place.namespaces();
     // Network, PID, mount, UTS and IPC of four hosts.
     assert!(namespaces.len() >= 20, "{namespaces:?}");
 
     // The suggested commands work. Those that do not end or are not installed are left out.
     let advice = |part: &str| text.lines().find(|line| line.contains(part)).unwrap().to_owned();
+    // They name process 1 of a host, as any other may end.
+    for (_, rest) in text.lines().filter_map(|line| line.split_once("=/proc/")) {
+        let pid = rest.split('/').next().unwrap();
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        let ids = status.lines().find(|line| line.starts_with("NSpid:")).unwrap();
+        assert!(ids.ends_with("\t1"), "{ids}");
+    }
     let status = place.shell(&advice("cluster status"));
     assert!(status.contains("has quorum (3 of 3 votes"), "{status}");
     assert!(place.shell(&advice("stonith history")).contains("done"));
@@ -222,7 +242,7 @@ fn is_tried(user: u32) {
 
     demo.signal(Signal::SIGINT);
     assert!(demo.end().success(), "{}", demo.text());
-    assert!(demo.text().ends_with("\nCleaning up.\n"), "{}", demo.text());
+    demo.wait_for(|text| text.ends_with("\nCleaning up.\n"), "that it cleans up");
     assert_eq!(place.leftovers(), [""; 0]);
     place.assert_nothing_left(&namespaces);
 
@@ -236,7 +256,7 @@ fn is_tried(user: u32) {
     // A killed run cannot clean up: its hosts end with it, and the next run removes its files.
     let mut demo = Demo::start(&place, &[]);
     demo.wait_for(|text| text.contains("answers again, from"), "the failover");
-    let namespaces = place.processes().into_iter().flat_map(namespaces_of).collect();
+    let namespaces = place.namespaces();
     demo.signal(Signal::SIGKILL);
     assert!(!demo.end().success());
     place.assert_nothing_left(&namespaces);
