@@ -47,6 +47,8 @@ if [ "$(argument crash)" = yes ]; then
 fi
 
 start
+until "$folder/systole" property list 2>/dev/null | grep -q have-watchdog=true; do sleep 0.2; done
+# For longer than the watchdog's timeout.
 sleep 4
 # `pcs` has Debian's `sbd` look for watchdogs. That of User-Mode Linux itself is hidden.
 mount --bind /dev/null /dev/watchdog
@@ -68,7 +70,8 @@ sleep 5
 echo "the host lives without the daemon"
 
 start
-sleep 4
+# It answers only once it has armed the watchdog.
+until "$folder/systole" status >/dev/null 2>&1; do sleep 0.2; done
 touch "$folder/hung"
 kill -STOP $daemon
 sleep 20

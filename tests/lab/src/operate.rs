@@ -104,6 +104,22 @@ impl Cluster {
         })
     }
 
+    /// Kills the daemon of a node. Its name would not do to find it: a process that is about to become an
+    /// agent has the same.
+    #[track_caller]
+    pub fn kill_daemon(&self, node: &str) {
+        self.sh(node, "kill -KILL $(cat /run/systole/systole.lock)").expect("the daemon runs");
+    }
+
+    /// Starts a daemon on a node once the former one has ended, as systemd does: that keeps its locks for a
+    /// while after it has left the ring.
+    #[track_caller]
+    pub fn start_daemon(&self, node: &str) {
+        let start = "flock /run/systole/systole.lock flock /var/lib/pacemaker/systole.lock true; \
+                     exec systole daemon";
+        self.spawn(node, &["sh", "-c", start]).expect("the host is on");
+    }
+
     /// Waits until the DC has nothing to do.
     #[track_caller]
     pub fn settle(&self) {
@@ -125,6 +141,14 @@ impl Cluster {
                 std::thread::sleep(LOOK);
                 idle()
             }
+        });
+    }
+
+    /// Waits until the output of a verb contains `text`. A node writes its history in the background.
+    #[track_caller]
+    pub fn wait_says(&self, node: &str, words: &str, text: &str) {
+        self.wait(&format!("'{words}' on {node} says '{text}'"), || {
+            self.must(node, words).contains(text)
         });
     }
 
@@ -436,6 +460,8 @@ pub struct Answers {
     pub by: String,
     /// When the first request was sent.
     pub first: Instant,
+    /// When the last request was sent.
+    last_asked: Instant,
     /// When the last response arrived.
     pub last: Instant,
     /// The longest time between two responses.
@@ -480,7 +506,7 @@ impl HttpWatch {
 
     /// Who responded to a request that was sent after `since`.
     pub fn answered_after(&self, since: Instant) -> Option<String> {
-        self.answers().pop().filter(|answers| answers.last > since).map(|answers| answers.by)
+        self.answers().pop().filter(|answers| answers.last_asked > since).map(|answers| answers.by)
     }
 }
 
@@ -511,8 +537,11 @@ fn note(answers: &mut Vec<Answers>, by: String, asked: Instant) {
     match answers.last_mut() {
         Some(last) if last.by == by => {
             last.gap = last.gap.max(now - last.last);
-            last.last = now;
+            (last.last_asked, last.last) = (asked, now);
         }
-        _ => answers.push(Answers { by, first: asked, last: now, gap: Duration::ZERO }),
+        _ => {
+            let gap = Duration::ZERO;
+            answers.push(Answers { by, first: asked, last_asked: asked, last: now, gap });
+        }
     }
 }

@@ -97,8 +97,12 @@ impl<'a> Browser<'a> {
 
     #[track_caller]
     fn click(&self, using: &str, value: &str) {
-        let element = self.element(using, value);
-        self.call("POST", &format!("/element/{element}/click"), &json!({}));
+        // A live page may replace the element before it is clicked.
+        self.cluster.wait(&format!("{value} is clicked"), || {
+            let element = self.element(using, value);
+            let answer = self.call("POST", &format!("/element/{element}/click"), &json!({}));
+            answer["error"] != "stale element reference"
+        });
     }
 
     #[track_caller]

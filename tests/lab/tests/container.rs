@@ -161,7 +161,7 @@ fn a_container_is_failed_over_with_its_address() {
     let process = "podman inspect --format '{{.State.Pid}}' job";
     let watched = format!(
         "pid=$({process}) && \
-         grep -qs \"^Pid:[[:space:]]*$pid$\" /proc/$(pgrep -xf 'systole daemon')/fdinfo/*"
+         grep -qs \"^Pid:[[:space:]]*$pid$\" /proc/$(cat /run/systole/systole.lock)/fdinfo/*"
     );
     let is_watched = || cluster.sh(&old, &watched).is_ok();
     cluster.wait_for(PATIENCE, "its process is watched", is_watched);
@@ -278,7 +278,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     // Only the cluster's daemon fails.
     cluster.settle();
     let began = Instant::now();
-    cluster.sh(&home, "kill -9 $(pgrep -xf 'systole daemon')").unwrap();
+    cluster.kill_daemon(&home);
     cluster.wait_formed();
     cluster.settle();
     assert_eq!(container(), first, "nothing is restarted");

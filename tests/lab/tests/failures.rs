@@ -86,10 +86,13 @@ fn resources_that_fail_are_restarted_moved_or_their_node_is_fenced() {
 
     // The server's process is killed: it is restarted on the same node.
     let since = Instant::now();
+    let server = || {
+        let mut all = cluster.processes(&first).unwrap().into_iter();
+        all.find(|(_, line)| line.contains("demo --serve")).map(|(pid, _)| pid)
+    };
+    let killed = server().unwrap();
     assert_eq!(cluster.signal(&first, "demo --serve", Signal::SIGKILL).unwrap(), 1);
-    cluster.wait("the server was restarted", || {
-        cluster.processes(&first).unwrap().iter().any(|(_, line)| line.contains("demo --serve"))
-    });
+    cluster.wait("the server was restarted", || server().is_some_and(|pid| pid != killed));
     assert_eq!(wait_answer(&cluster, &web, Instant::now(), None), first);
     let gap = web.answers().last().unwrap().gap;
     println!("server killed: no answer for {gap:?}");
@@ -173,7 +176,7 @@ fn daemons_and_power_that_fail() {
 
     // The daemon is killed; its resources keep running.
     let since = Instant::now();
-    assert_eq!(cluster.signal(&old, "systole daemon", Signal::SIGKILL).unwrap(), 1);
+    cluster.kill_daemon(&old);
     let new = wait_answer(&cluster, &web, since, Some(&old));
     let off = cluster.switched_off(&old, since).expect("the node is fenced");
     let tenures = watch.tenures();

@@ -3,7 +3,6 @@
 
 use std::time::Instant;
 
-use nix::sys::signal::Signal;
 use tests_lab::{Cluster, UNPACKED, asked_for};
 
 /// An agent that cuts a node off from its storage, like `fence_scsi`: `on` works on the node itself
@@ -160,7 +159,7 @@ fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
     let program = format!("{UNPACKED}/fence-agents/usr/libexec/fence-agents/fence_kdump_send");
     let sender = format!("{program} --interval=1 node1 node2 >/dev/null 2>&1 &");
     cluster.sh("node3", &sender).unwrap();
-    assert_eq!(cluster.signal("node3", "systole daemon", Signal::SIGKILL).unwrap(), 1);
+    cluster.kill_daemon("node3");
     cluster.wait("the resource runs elsewhere", || runs_on("node1") || runs_on("node2"));
     assert_eq!(cluster.fenced(since), [].into(), "it can finish its dump");
     assert!(cluster.is_on("node3").unwrap());

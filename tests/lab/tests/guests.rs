@@ -13,8 +13,8 @@ exec unshare --pid --fork --kill-child --mount --uts --mount-proc sh -c '
     exec systole remote --port 3122'
 ";
 
-/// Runs a command in the machine.
-const INSIDE: &str = "nsenter --mount --target $(pgrep -f '^systole remote --port' | tail -1)";
+/// Runs a command in the machine. Younger processes of that name are about to become agents.
+const INSIDE: &str = "nsenter --mount --target $(pgrep --oldest -f '^systole remote --port')";
 
 /// What the resource inside has while it runs.
 const STATE: &str = "/run/resource-agents/dummy-db.state";
@@ -88,7 +88,7 @@ fn a_guest_node_is_recovered_with_its_machine() {
     assert!(cluster.sh(&node, "crmadmin -N guest").unwrap().contains("guest node: inner"));
 
     // The daemon of the machine's host is replaced: nothing is restarted.
-    cluster.sh(&node, "kill -9 $(pgrep -xf 'systole daemon')").unwrap();
+    cluster.kill_daemon(&node);
     cluster.wait_formed();
     cluster.settle();
     cluster.wait("it is connected again", || {
@@ -98,10 +98,9 @@ fn a_guest_node_is_recovered_with_its_machine() {
 
     // The machine dies.
     cluster.sh(&node, "kill -9 $(pgrep -f '^unshare --pid')").unwrap();
-    let (_, since) = site.wait_home("it runs in a new machine", |(_, now)| *now != since);
+    let (node, since) = site.wait_home("it runs in a new machine", |(_, now)| *now != since);
 
     // Its host loses its power.
-    let (node, _) = site.home().unwrap();
     cluster.power_off(&node).unwrap();
     site.wait_home("it runs in a machine elsewhere", |(home, now)| *home != node && *now != since);
     let history = cluster.fencing_of(cluster.another(&[&node]), &node);

@@ -121,6 +121,11 @@ fn a_transition_is_recorded_with_its_input() {
     let input = found["input"].as_str().unwrap();
     assert!(input.starts_with("/var/lib/pacemaker/pengine/pe-input-"), "{input}");
 
+    for node in cluster.nodes() {
+        cluster.wait("all have recorded it", || {
+            entries(&cluster, node, "--transitions").iter().any(|entry| entry["id"] == id)
+        });
+    }
     let shown = cluster.must("node3", &format!("history show {id}"));
     assert!(shown.contains("start of one on ") && shown.contains("done in "), "{shown}");
     let replayed = cluster.must(dc, &format!("history replay {id}"));

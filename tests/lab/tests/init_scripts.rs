@@ -44,7 +44,10 @@ fn init_scripts_are_started_watched_and_stopped() {
         cluster.wait(&format!("{name} runs once"), || runs_on(&name).len() == 1);
         cluster.settle();
         let home = runs_on(&name).remove(0);
-        cluster.sh(&home, &format!("kill $(cat /run/{name}.pid)")).unwrap();
+        let kill = format!(
+            "pid=$(cat /run/{name}.pid); kill $pid; while [ -e /proc/$pid ]; do sleep 0.01; done"
+        );
+        cluster.sh(&home, &kill).unwrap();
         cluster.wait(&format!("{name} runs again"), || runs_on(&name).len() == 1);
         let (home, check) =
             (runs_on(&name).remove(0), format!("crm_resource --force-check -r {name}"));

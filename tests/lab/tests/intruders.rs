@@ -49,11 +49,10 @@ print(first)
 sys.stdout.flush()
 sys.stdin.read()
 "#;
-    cluster.sh("node1", &format!("cat >/tmp/many.py <<'END'\n{script}END")).unwrap();
-    let hold =
-        "rm -f /tmp/hold; mkfifo /tmp/hold; python3 /tmp/many.py </tmp/hold >/tmp/said 2>&1 &
-        exec 3>/tmp/hold; until grep -q may /tmp/said; do sleep 0.1; done;
-        systole status >/dev/null && crm_attribute --query --name cluster-name; cat /tmp/said";
+    cluster.sh("node1", &format!("cat >/run/many.py <<'END'\n{script}END")).unwrap();
+    let hold = "mkfifo /run/hold; python3 /run/many.py </run/hold >/run/said 2>&1 &
+        exec 3>/run/hold; until grep -qs may /run/said; do sleep 0.1; done;
+        systole status >/dev/null && crm_attribute --query --name cluster-name; cat /run/said";
     let said = cluster.sh("node1", hold).unwrap();
     assert!(said.contains("may not talk to the cluster"), "{said}");
     assert!(said.contains("scope=crm_config"), "root is answered: {said}");

@@ -90,13 +90,17 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
         let last = log.lines().rfind(|line| line.starts_with('C')).unwrap_or_default().to_owned();
         last.matches('=').count()
     };
-    let messages = |node: &str, file: &str| log(&cluster, node, file).matches("\nM ").count();
+    let messages_since_change = |node: &str| {
+        let log = log(&cluster, node, "one");
+        let since = log.lines().rev().take_while(|line| !line.starts_with('C'));
+        since.filter(|line| line.starts_with('M')).count()
+    };
 
     for node in &nodes {
         follow(&cluster, &folder, node, "one", 3000);
     }
     cluster.wait("all are members", || nodes.iter().all(|node| members(node, "one") == 3));
-    cluster.wait("messages arrive", || messages("node1", "one") > 1000);
+    cluster.wait("messages arrive", || nodes.iter().all(|node| messages_since_change(node) > 1000));
     // A process dies, and another one joins.
     cluster.signal("node3", "group follow", Signal::SIGKILL).unwrap();
     cluster

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
 use tests_lab::{Cluster, asked_for};
 
 /// The file that packages install.
@@ -15,13 +14,8 @@ fn crash(cluster: &Cluster, node: &str) -> String {
     let own = std::fs::read_link("/proc/self/ns/pid").unwrap();
     let of_host = cluster.sh(node, "readlink /proc/self/ns/pid").unwrap();
     assert_ne!(of_host.trim(), own.to_string_lossy());
-    // As with systemd, the next one starts once this one has ended and given up its locks. Its name is in two
-    // parts, so that it does not get the signal.
-    let next = "flock /run/systole/systole.lock flock /var/lib/pacemaker/systole.lock true; \
-                exec systole $0";
-    cluster.spawn(node, &["sh", "-c", next, "daemon"]).unwrap();
-    // It may just be starting an agent, in a process that still has its name.
-    assert!(cluster.signal(node, "systole daemon", Signal::SIGKILL).unwrap() > 0);
+    cluster.start_daemon(node);
+    cluster.kill_daemon(node);
     of_host
 }
 

@@ -367,9 +367,15 @@ fn results_of_a_running_cluster_are_as_the_schema_says() {
     }
     let find = |kind: &str| {
         let entries = check("history list");
-        entries.as_array().unwrap().iter().find(|entry| entry["kind"] == kind).cloned()
+        // Only the DC of that time can replay a transition.
+        let is_ours =
+            |entry: &serde_json::Value| entry["dc"] == "node1" && entry["input"].is_string();
+        let mut all = entries.as_array().unwrap().iter().filter(|entry| entry["kind"] == kind);
+        all.find(|entry| kind != "transition" || is_ours(entry)).cloned()
     };
     cluster.wait("the absence is in the history", || find("absence").is_some());
+    cluster.wait("node1 has recorded a transition", || find("transition").is_some());
+    cluster.wait("a fence has begun", || !cluster.fencing_of("node1", "node2").is_empty());
     for (kind, verbs) in [("change", &["show"][..]), ("transition", &["show", "replay"])] {
         let entry = find(kind).unwrap();
         for verb in verbs {

@@ -142,7 +142,9 @@ fn a_cluster_is_installed_upgraded_and_removed() {
         assert!(said.contains(part), "{part}: {said}");
     }
     cluster.must("node2", "cluster stop");
-    cluster.wait("node2 has left", || cluster.sh("node2", "systemctl is-active systole").is_err());
+    cluster.wait("node2 has left", || {
+        cluster.sh("node2", "systemctl is-active systole | grep -x inactive").is_ok()
+    });
     // Without it, systemd skips the unit, and reports success.
     let start = "mv /etc/corosync/corosync.conf /run; systole cluster start 2>&1; \
                  mv /run/corosync.conf /etc/corosync";

@@ -5,7 +5,6 @@
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
-use nix::sys::signal::Signal;
 use tests_lab::{Cluster, PATIENCE, asked_for};
 
 const NATIVE: &str = "ocf:systole:vip";
@@ -83,7 +82,7 @@ fn set_with_verb(cluster: &Cluster, number: u8) {
 
 /// Kills the daemon; the host and its resources keep running.
 fn kill_daemon(cluster: &Cluster, node: &str) {
-    assert_eq!(cluster.signal(node, "systole daemon", Signal::SIGKILL).unwrap(), 1);
+    cluster.kill_daemon(node);
     let seen_from = cluster.another(&[node]);
     cluster.wait("the others see that it is gone", || {
         let seen = cluster.json(seen_from, "cluster status").unwrap();
@@ -94,7 +93,7 @@ fn kill_daemon(cluster: &Cluster, node: &str) {
 }
 
 fn start_daemon(cluster: &Cluster, node: &str) {
-    cluster.spawn(node, &["systole", "daemon"]).unwrap();
+    cluster.start_daemon(node);
     cluster.wait_formed();
 }
 

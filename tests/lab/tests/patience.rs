@@ -42,10 +42,8 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     assert!(cluster.fenced(since).is_empty());
     for (node, verb) in [(&owner, "membership"), (&owner, "history list"), (&other, "history list")]
     {
-        let told = cluster.must(node, verb);
-        let story = format!("{owner} went missing; it was back after");
         // A busy machine may have paused it before, too.
-        assert!(told.contains(&story), "{told}");
+        cluster.wait_says(node, verb, &format!("{owner} went missing; it was back after"));
     }
     assert_eq!(cluster.owners(&watch), [owner.as_str()]);
 

@@ -442,6 +442,8 @@ fn programs_for_monitoring_read_the_tools() {
         "configure location l r 100: node2",
     ]);
     peers.wait_on("r", "node2");
+    // It has a place as soon as its start has begun.
+    peers.cluster.settle();
     let exporter = format!("{UNPACKED}/prometheus-hacluster-exporter/usr/bin/ha_cluster_exporter");
     peers.ok(&format!("{exporter} >/run/exporter.log 2>&1 &"));
     let fetch = "/usr/bin/python3 -c 'import urllib.request as r; \

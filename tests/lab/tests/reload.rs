@@ -102,7 +102,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
     others.iter().for_each(|node| edit(node, "s/token: 2500/token: 2000/"));
     let done = cluster.must(others[0], "cluster reload");
     assert!(done.contains(&format!("{away} is not a member")), "{done}");
-    cluster.spawn(&away, &["systole", "daemon"]).unwrap();
+    cluster.start_daemon(&away);
     wait_members(&cluster, &all);
     cluster.wait("it has the others' token timeout", || token(&away).ends_with("= 2000"));
     cluster.wait("and their file", || {
@@ -301,7 +301,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     let token = invite();
     let joined = cluster.json("node4", &format!("cluster join {token}")).unwrap();
     assert_eq!(joined, serde_json::json!({ "outcome": "configured", "names": ["node4"] }));
-    cluster.spawn("node4", &["systole", "daemon"]).unwrap();
+    cluster.start_daemon("node4");
     wait_members(&cluster, &["node1", "node2", "node3", "node4"]);
 
     let refused = cluster.must_fail("node1", "cluster node remove node1");
@@ -313,7 +313,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     assert!(!listed.contains("uname=\"node4\"") && !listed.contains("name: node4"), "{listed}");
 
     // It disturbs nobody if it is started all the same.
-    cluster.spawn("node4", &["systole", "daemon"]).unwrap();
+    cluster.start_daemon("node4");
     cluster.wait("node4 runs alone", || {
         cluster.json("node4", "cluster status").is_ok_and(|seen| {
             let members = seen["nodes"].as_array().cloned().unwrap_or_default();

@@ -49,8 +49,7 @@ fn a_resource_is_failed_by_hand_and_recovered() {
     });
     cluster.settle();
     assert_eq!(wait_place(&cluster, "db"), node, "it is restarted in place");
-    let history = cluster.must(&node, "history list --resource db");
-    assert!(history.contains("3 actions"), "it is stopped, started and monitored: {history}");
+    cluster.wait_says(&node, "history list --resource db", "3 actions"); // stop, start, monitor
     cluster.sh(other, "crm_resource --cleanup -r db").unwrap();
     cluster.settle();
     assert!(!failures().contains("Simulated failure"));
@@ -98,8 +97,10 @@ fn a_node_that_cannot_leave_says_why() {
     let status = cluster.must(other, "status");
     let told = format!("Node {node} cannot leave the cluster: second is not managed");
     assert!(status.contains(&told), "{status}");
-    let log = cluster.sh(&node, "cat /var/log/pacemaker/pacemaker.log").unwrap();
-    assert!(log.contains("this node cannot leave the cluster yet: second is not"), "{log}");
+    cluster.wait("the log says so", || {
+        let log = cluster.sh(&node, "cat /var/log/pacemaker/pacemaker.log").unwrap();
+        log.contains("this node cannot leave the cluster yet: second is not")
+    });
 
     cluster.must(other, "resource manage second");
     cluster.wait("the node leaves", || {

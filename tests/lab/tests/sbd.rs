@@ -155,18 +155,18 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
     let send = |to: &str, what: &str| {
         cluster.sh("node1", &format!("sbd {options} message {to} {what}")).unwrap();
     };
+    let is_clear = |node: &str| {
+        let listed = cluster.must("node1", "sbd list");
+        listed.matches(&format!("\t{node}\tclear\t")).count() == names.len()
+    };
     send("node2", "test");
     cluster.wait("node2 logs the message and removes it", || {
-        let listed = cluster.must("node1", "sbd list");
-        cluster.consoles().contains("has the message 'test' from node1")
-            && listed.lines().filter(|line| line.contains("\tnode2\tclear\t")).count() == 3
+        cluster.consoles().contains("has the message 'test' from node1") && is_clear("node2")
     });
     cluster.spawn("client", &["sh", "-c", &watch]).unwrap();
-    cluster.wait("sbd watches", || cluster.must("node1", "sbd list").contains("\tother\tclear"));
+    cluster.wait("sbd watches", || is_clear("other"));
     cluster.must("node1", "sbd message other test");
-    cluster.wait("sbd removes the message", || {
-        !cluster.must("node1", "sbd list").contains("\tother\ttest")
-    });
+    cluster.wait("sbd removes the message", || is_clear("other"));
     let runs = || {
         let processes = cluster.processes("client").unwrap();
         processes.iter().any(|(_, command)| command.contains("sbd: inquisitor"))
@@ -179,13 +179,9 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
     cluster.sh("client", "touch /run/before").unwrap();
     let watch = format!("exec systole sbd {options} -n far watch");
     cluster.spawn("client", &["sh", "-c", &watch]).unwrap();
-    let is_clear = || {
-        let listed = cluster.must("node1", "sbd list");
-        listed.lines().filter(|line| line.contains("\tfar\tclear\t")).count() == names.len()
-    };
-    cluster.wait("it watches", is_clear);
+    cluster.wait("it watches", || is_clear("far"));
     cluster.must("node1", "sbd message far test");
-    cluster.wait("it removes the message", is_clear);
+    cluster.wait("it removes the message", || is_clear("far"));
     cluster.must("node1", "sbd message far reset");
     cluster.wait("the host is reset", || cluster.sh("client", "test ! -e /run/before").is_ok());
 

@@ -235,7 +235,7 @@ fn the_operator_controls_the_cluster_and_its_configuration() {
     assert!(text.contains("run this command on each"), "{text}");
     cluster.must("node2", "cluster stop");
     cluster.wait("the daemon has left", || {
-        cluster.sh("node2", "systemctl is-active systole").is_err()
+        cluster.sh("node2", "systemctl is-active systole | grep -x inactive").is_ok()
             && cluster.json("node1", "cluster status").unwrap()["nodes"][1]["member"] == false
     });
     let text = cluster.must_fail("node2", "cluster status");

@@ -273,6 +273,7 @@ fn tools_for_members_and_fencing_support_all_queries() {
     tools.refuses("stonith_admin -R x -a fence_systole_ipmi", "CIB");
     tools.says("stonith_admin -B node2 --tag test", &[]);
     tools.0.wait_formed();
+    tools.0.settle();
     tools.says("stonith_admin -B node2 --tolerance 10m", &[]);
     tools.says("stonith_admin -H node2 -V", &["1 event found"]);
     tools.says("stonith_admin -h 2 -n", &["Node node2 last fenced at"]);

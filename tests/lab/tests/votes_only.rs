@@ -114,7 +114,7 @@ fn a_node_that_only_votes_can_do_more_later_and_the_other_way_round() {
     // Nobody has changed its own file.
     edit(&["node3"], "/votes_only/d");
     cluster.must("node1", "cluster reload");
-    cluster.spawn("node3", &["systole", "daemon"]).unwrap();
+    cluster.start_daemon("node3");
     wait_votes(&cluster, 3);
     cluster.wait("it has the file of the others", || {
         cluster.sh("node3", &format!("cat {CONF}")).unwrap().contains("votes_only: yes")
