@@ -20,7 +20,7 @@ mod version;
 
 pub use apply::{Applied, Context, VISITS_MAX, apply, query, section_path};
 pub use error::{ErrorKind, StoreError};
-pub use machine::{Effect, Input, Requested, Setup, Store};
+pub use machine::{Effect, Input, OUTNUMBERED, Requested, Setup, Store};
 pub use message::{Message, State, Write, WriteId};
 pub use operation::{Operation, Target, Who};
 pub use version::{Term, Version};

@@ -13,6 +13,7 @@
 //!   them since. This begins a new generation, which wins over whatever those nodes have done in
 //!   views of their own. Without fencing, nothing is ever known about a lost node, so writes do not
 //!   wait for that, and what was acknowledged may lose against the state of the other partition.
+//! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here.
 //! * When a view begins, the members compare their states. If these differ, the same rule selects
 //!   one on all of them: the highest term (generation, then view), then the latest change from a
 //!   quorate view, then the highest version, then a node that has been in sync since it started,
@@ -56,6 +57,9 @@ use crate::message::{Done, Lineage, Message, State, Write, WriteId};
 use crate::operation::{Operation, Who};
 use crate::version::{Term, Version};
 
+/// Why nothing is changed in a partition that is [outnumbered](View::outnumbered).
+pub const OUTNUMBERED: &str = "Systole runs on too few nodes, and the others could go on without \
+                               this change; start it on a majority with 'systole cluster start'";
 /// The maximum number of unanswered writes of one node that are under way; further ones wait.
 const WINDOW: u64 = 256;
 /// The maximum number of requests that wait at one node.
@@ -426,7 +430,7 @@ impl Store {
     fn on_view(&mut self, view: View) {
         self.durable.retain(|node, _| view.members.contains(node));
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
-        self.view = view;
+        self.view = View { quorate: view.quorate && !view.outnumbered, ..view };
         (self.settled, self.said_unsettled) = (false, false);
         self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
         self.phase = Phase::Comparing { states: BTreeMap::new() };
@@ -569,7 +573,10 @@ impl Store {
             }
         }
         messages.into_iter().for_each(|m| self.emit(Effect::Broadcast(m)));
-        refused.into_iter().for_each(|id| self.reply(id, Err(ErrorKind::NoQuorum.into())));
+        let reason = if self.view.outnumbered { OUTNUMBERED } else { "" };
+        for id in refused {
+            self.reply(id, Err(StoreError::new(ErrorKind::NoQuorum, reason)));
+        }
     }
 
     /// Applies a write, in the same way on every member.

@@ -119,6 +119,11 @@ pub struct View {
     /// it has the votes of nodes that only vote, or of a quorum device that are given up in time.
     #[serde(default)]
     pub sole: bool,
+    /// Whether quorum counts hosts on which no daemon runs, while the absent nodes are a majority. These may
+    /// have gone on without this partition, or do so later: it can run resources, but a change that it
+    /// acknowledged could be lost. Only on top of Corosync.
+    #[serde(default)]
+    pub outnumbered: bool,
     /// The transitional members: those that moved to this view together with the local node from
     /// the previous one, ascending, including the local node. They have delivered the same messages
     /// up to here. Any other member has joined, restarted or rejoined from another view, even if it

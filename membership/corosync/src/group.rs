@@ -11,7 +11,8 @@
 //!
 //! Corosync counts the votes of hosts, whether a daemon runs there or not, and those of a quorum device.
 //! With them, daemons that have just started could continue with an old CIB. So if all members are new,
-//! they have no quorum until enough others have joined, whatever Corosync says.
+//! they have no quorum until enough others have joined, whatever Corosync says. And a minority of the daemons
+//! is [outnumbered](View::outnumbered).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -384,6 +385,7 @@ impl Group {
             quorate: self.view.quorate && exclusive,
             exclusive,
             sole: exclusive,
+            outnumbered: false,
             transitional_members: members.clone(),
             members,
             met: Vec::new(),
@@ -517,6 +519,7 @@ impl Group {
             quorate,
             exclusive,
             sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
+            outnumbered: self.are_outnumbered(&members),
             transitional_members: nodes(&transitional),
             members,
             met,
@@ -535,6 +538,14 @@ impl Group {
         }
         // If a minority has quorum by its own votes, the operator has asked for that.
         self.rules.waits() || !two_node && !self.hosts.iter().all(is_here)
+    }
+
+    /// See [`View::outnumbered`]. If a minority has quorum by its own votes, the operator has asked for that.
+    fn are_outnumbered(&self, members: &[NodeId]) -> bool {
+        let Rules { votes, votes_only, .. } = &self.rules;
+        let is_absent = |node: &&NodeId| !members.contains(node) && !votes_only.contains(node);
+        let absent: Vec<NodeId> = votes.keys().filter(is_absent).copied().collect();
+        self.hosts.iter().any(|host| absent.contains(host)) && self.votes.is_exclusive(&absent)
     }
 
     /// Ends the wait of all members, if the operator has ended it here.

@@ -163,6 +163,7 @@ impl<C> Views<C> {
             quorate: self.quorum.is_quorate(),
             exclusive: self.quorum.is_exclusive(&members),
             sole: self.quorum.is_sole(&members),
+            outnumbered: false,
             transitional_members: members.clone(),
             members,
             met: Vec::new(),

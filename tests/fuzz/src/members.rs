@@ -69,6 +69,7 @@ impl Pair {
                     quorate: true,
                     exclusive: true,
                     sole: true,
+                    outnumbered: false,
                     transitional_members: vec![id],
                     met: Vec::new(),
                     version: membership_base::PROTOCOL.highest,

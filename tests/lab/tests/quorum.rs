@@ -148,6 +148,12 @@ fn on_corosync_a_daemon_that_starts_alone_waits_for_the_others() {
     cluster.must("node1", "property set stonith-enabled=false");
     stop("node2");
     cluster.stays(Duration::from_secs(1), "the one that is up to date goes on", is_quorate);
+    let change = "property set cluster-recheck-interval=7min";
+    let refused = cluster.must_fail("node1", change);
+    assert!(refused.contains("Systole runs on too few nodes"), "{refused}");
+    start("node3");
+    cluster.wait("a majority accepts the change", || cluster.ok("node1", change).is_ok());
+    stop("node3");
 
     let by_corosync = "/usr/sbin/corosync-cmapctl -s quorum.cancel_wait_for_all u8 1";
     for unblock in ["systole quorum unblock", by_corosync] {

@@ -123,6 +123,9 @@ impl Node {
         if !self.view.quorate {
             return Err("secrets are not changed without quorum".to_owned());
         }
+        if self.view.outnumbered {
+            return Err(cib_store::OUTNUMBERED.to_owned());
+        }
         if self.is_contested(now) {
             let reason = "nodes that are lost may have quorum as well: secrets are not changed \
                           before they are fenced";

@@ -164,6 +164,7 @@ impl Cluster {
                 quorate: members.len() > 1,
                 exclusive: members.len() > 1,
                 sole: members.len() > 1 && self.is_sole,
+                outnumbered: false,
                 transitional_members,
                 met: Vec::new(),
                 version: self.version,
