@@ -525,9 +525,13 @@ impl Checker {
         self.active.get(resource).is_some_and(|hosts| hosts.contains(&host))
     }
 
+    /// The votes of a view's members have been counted.
+    pub fn votes(&mut self, view: &View) {
+        self.invariant_quorate_views_hold_a_majority(view);
+    }
+
     /// A host installs a view, having left `before`.
     pub fn view(&mut self, host: NodeId, before: &View, view: &View) {
-        self.invariant_quorate_views_hold_a_majority(view);
         self.views.insert((view.id, host), view.members.clone());
         self.invariant_members_agree_who_is_in_a_view(host, view);
         self.invariant_transitional_members_saw_the_same_order(host, before, view);

@@ -2,6 +2,7 @@
 
 mod agents;
 mod alerts;
+mod corosync;
 mod disks;
 mod draw;
 mod dumps;
@@ -18,6 +19,7 @@ mod luck;
 mod recovery;
 mod releases;
 mod resources;
+mod ring;
 mod script;
 mod secrets;
 mod story;
@@ -70,6 +72,12 @@ pub struct Scenario {
     pub chaos_ms: u64,
     /// Whether to print the events.
     pub trace: bool,
+}
+
+impl Scenario {
+    fn names(&self) -> BTreeMap<NodeId, String> {
+        (1..=self.nodes).map(|n| (NodeId(n), format!("node{n}"))).collect()
+    }
 }
 
 /// The result of a run.
@@ -155,6 +163,9 @@ struct World {
     names: BTreeMap<NodeId, String>,
     rules: Rules,
     network: Network,
+    /// Whether the daemons leave the membership to Corosync.
+    on_corosync: bool,
+    view_numbers: corosync::ViewNumbers,
     /// The time from switching a host on until it boots.
     boot_takes: Duration,
     faults: Faults,
@@ -278,8 +289,11 @@ impl World {
     }
 
     fn new(scenario: Scenario) -> World {
-        let names: BTreeMap<NodeId, String> =
-            (1..=scenario.nodes).map(|n| (NodeId(n), format!("node{n}"))).collect();
+        let (names, on_corosync) = (scenario.names(), corosync::is_used(&scenario));
+        let mut network = Network::of(scenario.seed);
+        if on_corosync {
+            network.tolerated = host::PATIENCE;
+        }
         World {
             workload: resources::Workload::of(scenario.seed),
             rng: luck::Luck::of(scenario.seed),
@@ -291,7 +305,9 @@ impl World {
             checker: Checker::new(votes::rules(&names, scenario.seed)),
             rules: votes::rules(&names, scenario.seed),
             names,
-            network: Network::of(scenario.seed),
+            network,
+            on_corosync,
+            view_numbers: corosync::ViewNumbers::default(),
             boot_takes: Duration::ZERO,
             faults: Faults::default(),
             digest: DefaultHasher::new(),
@@ -351,7 +367,11 @@ impl World {
                 "events: more than {EVENTS_MAX} in second {second}: machines keep each other busy"
             )
         });
-        if let Some(resume) = what.host().and_then(|host| self.paused(host)) {
+        let resume = what.host().map(|id| match what.is_for_ring() {
+            true => self.hosts[&id].paused_until,
+            false => self.hosts[&id].resumes(),
+        });
+        if let Some(resume) = resume.filter(|at| *at > self.now) {
             self.schedule(resume, what);
             return;
         }
@@ -361,20 +381,13 @@ impl World {
             What::Watchdog(id) => self.watchdog_round(id),
             What::Packet { to, link, bytes } => {
                 let packet = totem::Input::Packet { link, bytes: bytes.into() };
-                self.ring(to, |t, now| t.handle(now, packet));
+                self.ring(to, |ring, now| ring.totem.handle(now, packet));
             }
             What::PortClosed(to, node) => {
-                self.ring(to, |t, now| t.handle(now, totem::Input::PortClosed(node)));
+                self.ring(to, |ring, now| ring.totem.handle(now, totem::Input::PortClosed(node)));
             }
             What::Wake(id) => self.wake(id),
-            What::Resubmit(id, incarnation) => {
-                if self.alive(id, incarnation)
-                    && let Some(daemon) = &mut self.host(id).daemon
-                {
-                    daemon.ring_is_full = false;
-                    self.submit_outbox(id);
-                }
-            }
+            What::Resubmit(id, incarnation) => self.resubmit(id, incarnation),
             What::Persisted { host, incarnation, version } => {
                 if self.alive(host, incarnation) {
                     let disk = &mut self.host(host).disk;
@@ -467,36 +480,48 @@ impl World {
         self.hosts[&id].daemon.as_ref().is_some_and(|d| d.incarnation == incarnation)
     }
 
-    /// When a paused host continues.
+    /// When a paused host continues, or its daemon that hangs.
     fn paused(&self, id: NodeId) -> Option<Instant> {
-        Some(self.hosts[&id].paused_until).filter(|at| *at > self.now)
+        Some(self.hosts[&id].resumes()).filter(|at| *at > self.now)
+    }
+
+    /// How long a missing node may take to return before it is fenced.
+    fn patience(&self) -> Duration {
+        if self.on_corosync { corosync::RESTART_TIME } else { host::PATIENCE }
     }
 
     fn boot(&mut self, id: NodeId) {
         let (now, names, rules) = (self.now, self.names.clone(), self.rules.clone());
-        let network = self.network;
+        let (network, patience) = (self.network, self.patience());
         let watchdog = self.workload.has_watchdogs().then_some(watchdog::WITHIN);
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
-        let host = self.host(id);
-        host.power = true;
-        if host.daemon.is_some() {
+        self.host(id).power = true;
+        if self.hosts[&id].daemon.is_some() {
             return;
         }
+        if self.on_corosync {
+            self.start_corosync(id);
+        }
+        let host = self.host(id);
         // A daemon that cannot write the CIB does not start.
         if host.disk.full || host.disk.hangs {
             return self.after(1000, 3000, What::Boot(id));
         }
-        host.boot(now, &names, &rules, network, watchdog);
+        host.boot(now, &names, &rules, network, (patience, watchdog));
         let continues = !host.started.is_empty() || !host.running.is_empty();
         if let Some(daemon) = host.daemon.as_mut().filter(|_| has_disks) {
             daemon.watcher = Some(disks::watcher(continues));
         }
-        let reported = host.disk.reported;
+        let (reported, incarnation) = (host.disk.reported, host.disk.incarnation);
+        let versions = host.release.versions();
         let found = host.daemon.as_ref().map_or(reported, |d| Version::of(d.node.cib()));
         self.checker.require(found.config() >= reported.config(), || {
             format!("invariant 4: the disk of node {id} had version {reported}, and now {found}")
         });
+        if !self.on_corosync {
+            self.host(id).ring = Some(self.new_ring(id, incarnation, versions));
+        }
         self.start_witness();
         self.checker.booted(id);
         self.trace(|| format!("{id} boots"));
@@ -504,12 +529,12 @@ impl World {
         if has_disks {
             self.look_at_disks(id);
         }
-        let Some(daemon) = &self.host(id).daemon else { return };
-        let (attachment, incarnation) = (daemon.views.quorum().attachment(), daemon.incarnation);
-        self.ring(id, |t, now| {
-            t.handle(now, totem::Input::Attach(attachment));
-            t.handle(now, totem::Input::Start);
-        });
+        if self.on_corosync {
+            self.join_group(id);
+        } else {
+            self.start_ring(id);
+        }
+        let incarnation = incarnation.0;
         // Small and busy hosts get few operations at a time.
         if !self.calm {
             let cores = 1 + u32::try_from(incarnation % 3).unwrap_or(0);
@@ -526,31 +551,18 @@ impl World {
             return; // an older wake-up
         }
         host.wake_at = None;
-        self.ring(id, |t, now| {
-            if t.poll_timeout().is_some_and(|at| at <= now) {
-                t.handle_timeout(now);
+        self.wake_ring(id);
+        let host = self.host(id);
+        if let Some(daemon) = host.daemon.as_mut().filter(|_| host.hangs_until <= now) {
+            if daemon.node.poll_timeout().is_some_and(|at| at <= now) {
+                daemon.node.handle_timeout(now);
             }
-        });
-        if let Some(daemon) = &mut self.host(id).daemon
-            && daemon.node.poll_timeout().is_some_and(|at| at <= now)
-        {
-            daemon.node.handle_timeout(now);
+            if let Some(member) = &mut daemon.member {
+                member.group.handle_timeout(now);
+            }
         }
         self.wake_quorum(id);
         self.drain(id);
-    }
-
-    /// The timeouts of the vote counter and of the connection to the witness.
-    fn wake_quorum(&mut self, id: NodeId) {
-        let now = self.now;
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        if let Some(device) = &mut daemon.device {
-            device.handle_timeout(now);
-        }
-        let due = daemon.views.quorum().poll_timeout().is_some_and(|at| at <= now);
-        if let Some(control) = due.then(|| daemon.views.handle_timeout(now)).flatten() {
-            self.send_control(id, control);
-        }
     }
 
     /// A client's change, or an operator's cleanup once the faults are over.

@@ -201,7 +201,7 @@ fn running_on_corosync_is_a_feature_that_can_be_left_out() {
     let mut users = Vec::new();
     for package in packages() {
         for used in package["dependencies"].as_array().expect("a list") {
-            if used["name"] == "membership-corosync" {
+            if used["name"] == "membership-corosync" && package["name"] != "tests-sim" {
                 users.push(package["name"].clone());
                 assert_eq!(used["optional"], true);
                 assert_eq!(package["features"]["corosync"][0], "dep:membership-corosync");

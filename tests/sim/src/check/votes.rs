@@ -143,7 +143,7 @@ mod tests {
             let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
             let view = View { id: self.1, members, quorate: true, ..View::default() };
             for host in &view.members {
-                self.0.view(*host, &View::default(), &view);
+                self.0.votes(&view);
                 self.0.joined(*host, &view);
             }
             self.0.violation.is_none()

@@ -175,7 +175,9 @@ impl World {
         if !new.changes() || !self.delivering {
             return;
         }
-        let view = |id: NodeId| self.hosts[&id].daemon.as_ref().map(|d| &d.view);
+        // A daemon that has left stops its resources by itself, whatever is planned.
+        let view =
+            |id: NodeId| self.hosts[&id].daemon.as_ref().filter(|d| !d.left).map(|d| &d.view);
         let here = view(id);
         let together = |host: &&Host| {
             let there = view(host.id);
@@ -409,6 +411,9 @@ impl World {
                 let there = target.filter(|(to, outages)| is_active && up(*to, *outages));
                 let Some((to, _)) = there else { return code::ERROR };
                 self.checker.moved(resource, id, to);
+                if let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left) {
+                    daemon.arrived.push(resource.clone());
+                }
                 if resource == MACHINE {
                     self.machine_moved(to);
                 }

@@ -98,6 +98,7 @@ impl World {
         let readable = self.disks_of(id);
         let slots = self.disks.slots.entry(id).or_default();
         let host = self.hosts.get_mut(&id).expect("every configured node has a host");
+        let is_gathering = host.is_gathering();
         let Some(daemon) = &mut host.daemon else { return false };
         let Some(watcher) = &mut daemon.watcher else { return false };
         for disk in readable {
@@ -107,7 +108,7 @@ impl World {
         if watcher.start(now) {
             self.disks.started.insert(id, daemon.incarnation);
         }
-        let may_live = watcher.may_live(now, daemon.node.is_vouched_for(daemon.gathering));
+        let may_live = watcher.may_live(now, daemon.node.is_vouched_for(is_gathering));
         let mut ends = false;
         while let Some(effect) = watcher.poll_effect() {
             match effect {

@@ -8,7 +8,7 @@ use membership_base::{NodeId, Rng};
 use super::fault::{Fault, Often};
 use super::releases::Release;
 use super::resources::Workload;
-use super::{Network, Scenario, WALL_MS, ms, votes};
+use super::{Network, Scenario, WALL_MS, corosync, ms, votes};
 
 /// When faults begin, in milliseconds: the cluster has started by then.
 pub(super) const CALM_MS: u64 = 3000;
@@ -46,6 +46,9 @@ pub fn draw(scenario: &Scenario) -> Vec<Planned> {
     }
     if votes::allows_downscale(scenario.nodes as usize, scenario.seed) {
         draw.shut_nodes_down(end);
+    }
+    if corosync::is_used(scenario) {
+        draw.part_daemons_from_corosync(end);
     }
     if Workload::of(scenario.seed).has_far() {
         draw.lose_remote_host(end);
@@ -214,6 +217,25 @@ impl Draw {
             self.add(Fault::ShutDown(id));
             self.add_after(back, Fault::StartDaemon(id));
             let pause = self.within(500, 10_000);
+            self.at += pause;
+        }
+    }
+
+    /// From time to time only one of a daemon and its Corosync works. Other hosts may follow before it is
+    /// over.
+    fn part_daemons_from_corosync(&mut self, end: Duration) {
+        self.at = ms(CALM_MS) + self.within(0, 8000);
+        while self.at < end {
+            let (id, time) = (self.node(), self.within(500, 15_000));
+            match self.rng.below(4) {
+                0 => self.add(Fault::Hang(id, time)),
+                1 => self.add(Fault::KillCorosync(id)),
+                _ => {
+                    self.add(Fault::ShutDown(id));
+                    self.add_after(time, Fault::StartDaemon(id));
+                }
+            }
+            let pause = self.within(500, 12_000);
             self.at += pause;
         }
     }

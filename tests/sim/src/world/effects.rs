@@ -1,4 +1,4 @@
-//! Carries out the ring's effects, and drives the machines of a host.
+//! Drives the machines of a host, and carries its datagrams.
 
 use std::hash::Hash;
 use std::time::Duration;
@@ -7,27 +7,15 @@ use bytes::Bytes;
 use cib_store::Version;
 use crm_api::{EventKind, Response};
 use crm_node::Input;
-use membership_base::{Delivered, Instant, NodeId, View};
-use membership_qdevice::client::{self, Client};
-use membership_qdevice::wire::RingId;
-use membership_quorum::Report;
-use membership_totem::{self as totem, Guarantee};
+use membership_base::{Delivered, Guarantee, Instant, NodeId, View};
+use membership_corosync::group;
 
-use super::groups::message_of;
+use super::ring::Ring;
 use super::surroundings::Surroundings;
-use super::witness::control_of;
 use super::{DATA, What, World, hash, ms};
 use crate::digest;
 
 impl World {
-    pub(super) fn ring(&mut self, id: NodeId, step: impl FnOnce(&mut totem::Totem, Instant)) {
-        let now = self.now;
-        if let Some(daemon) = &mut self.host(id).daemon {
-            step(&mut daemon.totem, now);
-            self.drain(id);
-        }
-    }
-
     pub(super) fn input(&mut self, id: NodeId, input: Input) {
         let now = self.now;
         if let Some(daemon) = &mut self.host(id).daemon {
@@ -38,45 +26,55 @@ impl World {
 
     /// Carries out the effects of a host's machines and schedules its next timeout.
     pub(super) fn drain(&mut self, id: NodeId) {
-        loop {
-            let Some(daemon) = &mut self.host(id).daemon else { return };
-            let incarnation = daemon.incarnation;
-            if let Some(report) = daemon.views.poll() {
-                self.pass_on(id, report);
-            } else if let Some(effect) = daemon.totem.poll_effect() {
-                self.ring_effect(id, effect);
-            } else if let Some(effect) = daemon.device.as_mut().and_then(Client::poll_effect) {
-                self.device_effect(id, incarnation, effect);
-            } else if let Some(effect) = daemon.node.poll_effect() {
-                let input = crm_node::carry_out(effect, &mut Surroundings::of(self, id));
-                let input = input.and_then(|input| self.unless_slow(id, incarnation, input));
-                if let Some(daemon) = &mut self.host(id).daemon {
-                    daemon.own.extend(input);
-                }
-            } else if let Some(input) = daemon.own.pop_front() {
-                let now = self.now;
-                let Some(daemon) = &mut self.host(id).daemon else { return };
-                daemon.node.handle(now, input);
-            } else {
-                break;
+        while self.ring_step(id) || self.daemon_step(id) {}
+        let host = &self.hosts[&id];
+        let of_daemon = host.daemon.as_ref().and_then(|daemon| {
+            let beat = daemon.member.as_ref().and_then(|member| member.group.poll_timeout());
+            match host.hangs_until > self.now {
+                true => Some(host.hangs_until),
+                false => daemon.node.poll_timeout().into_iter().chain(beat).min(),
             }
-        }
+        });
+        let of_ring = host.ring.as_ref().and_then(Ring::poll_timeout);
+        let Some(at) = of_daemon.into_iter().chain(of_ring).min() else { return };
+        self.wake_at(id, at);
+        self.check_replica(id);
+    }
+
+    /// Has a host look at its machines at this time, unless it does so earlier.
+    pub(super) fn wake_at(&mut self, id: NodeId, at: Instant) {
         let now = self.now;
-        let host = self.host(id);
-        let Some(daemon) = &host.daemon else { return };
-        let next = [
-            daemon.totem.poll_timeout(),
-            daemon.node.poll_timeout(),
-            daemon.views.quorum().poll_timeout(),
-            daemon.device.as_ref().and_then(Client::poll_timeout),
-        ];
-        let Some(at) = next.into_iter().flatten().min() else { return };
         let at = at.max(now + Duration::from_nanos(1));
+        let host = self.host(id);
         if host.wake_at.is_none_or(|old| at < old || old <= now) {
             host.wake_at = Some(at);
             self.schedule(at, What::Wake(id));
         }
-        self.check_replica(id);
+    }
+
+    /// Has a daemon do the next thing. Returns whether there was one.
+    fn daemon_step(&mut self, id: NodeId) -> bool {
+        let now = self.now;
+        if self.hosts[&id].hangs_until > now {
+            return false;
+        }
+        if self.member_step(id) {
+            return true;
+        }
+        let Some(daemon) = &mut self.host(id).daemon else { return false };
+        let incarnation = daemon.incarnation;
+        if let Some(effect) = daemon.node.poll_effect() {
+            let input = crm_node::carry_out(effect, &mut Surroundings::of(self, id));
+            let input = input.and_then(|input| self.unless_slow(id, incarnation, input));
+            if let Some(daemon) = &mut self.host(id).daemon {
+                daemon.own.extend(input);
+            }
+        } else if let Some(input) = daemon.own.pop_front() {
+            daemon.node.handle(now, input);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Checks a host's CIB if it has changed.
@@ -98,98 +96,18 @@ impl World {
         self.checker.version(id, version);
     }
 
-    pub(super) fn ring_effect(&mut self, id: NodeId, effect: totem::Effect) {
-        match effect {
-            totem::Effect::Transmit { to, link, bytes }
-            | totem::Effect::Probe { to, link, bytes } => self.transmit(id, to, link, bytes),
-            totem::Effect::Deliver(Delivered { sender, bytes }) if message_of(&bytes).is_some() => {
-                let bytes = message_of(&bytes).unwrap_or_default().to_vec();
-                self.group_message(id, Delivered { sender, bytes });
-            }
-            totem::Effect::Deliver(delivered) => match control_of(&delivered.bytes) {
-                Some(control) => self.controlled(id, delivered.sender, control),
-                None => {
-                    if let Some(daemon) = &mut self.host(id).daemon {
-                        daemon.views.deliver(delivered);
-                    }
-                }
-            },
-            totem::Effect::View(ring) => self.ring_view(id, ring),
-            totem::Effect::Refused { ticket, bytes } => {
-                let Some(daemon) = &mut self.host(id).daemon else { return };
-                let guarantee = if ticket == 0 { Guarantee::Agreed } else { Guarantee::Safe };
-                daemon.outbox.push_front((bytes, guarantee));
-                daemon.ring_is_full = true;
-                let incarnation = daemon.incarnation;
-                self.after(5, 10, What::Resubmit(id, incarnation));
-            }
-            totem::Effect::Incompatible { node, .. } => {
-                let other = self.names[&node].clone();
-                self.heard(id, &format!("has no version of the protocol in common with {other}"));
-            }
-            totem::Effect::Outage { node, link, failed } => {
-                self.input(id, Input::LinkOutage { node, link, failed });
-            }
-            totem::Effect::Ended(node) => self.trace(|| format!("{id}: {node} has ended")),
-            totem::Effect::Persist { ring_seq } => self.host(id).disk.ring_seq = ring_seq,
-            totem::Effect::Gathering(reason) => {
-                if let Some(daemon) = &mut self.host(id).daemon {
-                    daemon.gathering = true;
-                }
-                self.trace(|| format!("{id} gathers: {reason:?}"));
-            }
-            _ => {}
-        }
-    }
-
-    fn ring_view(&mut self, id: NodeId, ring: totem::RingView) {
+    /// A daemon is told of a view, which the checks know by this `number`.
+    pub(super) fn install(&mut self, id: NodeId, number: u64, told: View, transitional: bool) {
         let now = self.now;
-        if !ring.transitional {
-            let number = RingId { node: ring.ring.rep, seq: ring.id };
-            self.tell_device(id, number, ring.members.clone());
-        }
-        self.group_view(id, &ring);
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        let attachments = Some(&ring.attachments).filter(|_| !ring.transitional);
-        if ring.transitional {
-            daemon.transitional = ring.id;
-        }
-        let view = View {
-            id: ring.id,
-            members: ring.members,
-            transitional_members: ring.transitional_members,
-            met: ring.met,
-            version: ring.version,
-            ..View::default()
-        };
-        daemon.views.install(now, view, attachments);
-        daemon.installed = now;
-        if !ring.transitional {
-            daemon.gathering = false;
-            let attachment = daemon.views.quorum().attachment();
-            daemon.totem.handle(now, totem::Input::Attach(attachment));
-        }
-    }
-
-    /// Passes on what the ring has reported, with the verdicts on quorum.
-    fn pass_on(&mut self, id: NodeId, report: Report) {
-        let now = self.now;
-        let view = match report {
-            Report::View(view) => view,
-            Report::Delivered(delivered) => return self.delivered(id, delivered),
-        };
         self.regrouped = now;
-        self.trace(|| format!("{id} view {} {:?}", view.id, view.members));
+        self.trace(|| format!("{id} view {} {:?}", told.id, told.members));
         let Some(daemon) = &mut self.host(id).daemon else { return };
-        let transitional = daemon.transitional == view.id;
+        let view = View { id: number, ..told.clone() };
         let before = std::mem::replace(&mut daemon.delivering, view.clone());
         daemon.absences.view(now, &before.members, &view.members);
         daemon.view = view.clone();
-        if let Some(device) = &mut daemon.device {
-            device.handle(now, client::Input::Quorate(view.quorate));
-        }
         let incarnation = daemon.incarnation;
-        daemon.node.handle(now, Input::View(view.clone()));
+        daemon.node.handle(now, Input::View(told));
         self.checker.view(id, &before, &view);
         self.check_partitions();
         if !transitional {
@@ -202,7 +120,7 @@ impl World {
         }
     }
 
-    fn delivered(&mut self, id: NodeId, delivered: Delivered) {
+    pub(super) fn delivered(&mut self, id: NodeId, delivered: Delivered) {
         let digest = hash(&delivered.bytes);
         (id, delivered.sender, digest).hash(&mut self.digest);
         let now = self.now;
@@ -225,22 +143,11 @@ impl World {
         }
     }
 
-    /// Sends a message over the ring, after those that wait.
+    /// A daemon sends a message to all members.
     pub(super) fn submit(&mut self, id: NodeId, bytes: Vec<u8>, guarantee: Guarantee) {
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        daemon.outbox.push_back((bytes, guarantee));
-        self.submit_outbox(id);
-    }
-
-    pub(super) fn submit_outbox(&mut self, id: NodeId) {
-        let now = self.now;
-        while let Some(daemon) = &mut self.host(id).daemon
-            && !daemon.ring_is_full
-        {
-            let Some((bytes, guarantee)) = daemon.outbox.pop_front() else { break };
-            let ticket = u64::from(guarantee == Guarantee::Safe);
-            daemon.totem.handle(now, totem::Input::Submit { ticket, bytes, guarantee });
-            self.drain(id);
+        match self.on_corosync {
+            true => self.tell_member(id, group::Input::Submit { bytes, guarantee }),
+            false => self.broadcast(id, bytes, guarantee),
         }
     }
 
@@ -269,7 +176,7 @@ impl World {
         {
             return;
         }
-        if self.hosts[&to].daemon.is_none() {
+        if self.hosts[&to].ring.is_none() {
             return self.answer(from, to, link);
         }
         let copies = 1 + u8::from(self.rng.chance(self.faults.repeated_per_mille));
@@ -282,21 +189,13 @@ impl World {
         }
     }
 
-    /// A host without a daemon says so, but not for each datagram.
+    /// A host on which nobody listens says so, but not for each datagram.
     fn answer(&mut self, to: NodeId, host: NodeId, link: u8) {
         let now = self.now;
         let last = self.host(host).answered.get(&to).copied();
         if last.is_none_or(|at| now.since(at) >= ms(300)) && !self.faults.is_cut(host, to, link) {
             self.host(host).answered.insert(to, now);
             self.after(0, 1, What::PortClosed(to, host));
-        }
-    }
-
-    /// Carries out the ring's remaining effects, such as the farewell.
-    pub(super) fn finish_ring(&mut self, id: NodeId) {
-        while let Some(daemon) = &mut self.host(id).daemon {
-            let Some(effect) = daemon.totem.poll_effect() else { break };
-            self.ring_effect(id, effect);
         }
     }
 

@@ -119,6 +119,14 @@ pub(super) enum What {
 }
 
 impl What {
+    /// Whether it also happens while a daemon hangs on top of Corosync.
+    pub(super) fn is_for_ring(&self) -> bool {
+        matches!(
+            self,
+            What::Packet { .. } | What::PortClosed(..) | What::Wake(_) | What::Resubmit(..)
+        )
+    }
+
     /// The host concerned: its events wait while it is paused.
     pub(super) fn host(&self) -> Option<NodeId> {
         match self {

@@ -16,6 +16,10 @@ pub enum Fault {
     PowerOn(Vec<NodeId>),
     /// `kill daemon on NODE`: its resources keep running.
     KillDaemon(NodeId),
+    /// `daemon on NODE hangs for TIME`, while Corosync goes on there. Only on Corosync.
+    Hang(NodeId, Duration),
+    /// `kill corosync on NODE`: it is started again with the daemon. Only on Corosync.
+    KillCorosync(NodeId),
     /// `start daemon on NODE`
     StartDaemon(NodeId),
     /// `shut down NODE`: its daemon leaves in good order.
@@ -160,7 +164,8 @@ impl Fault {
         match self {
             Fault::PowerOff(_) | Fault::PowerOn(_) | Fault::FastBoots(_) => Kind::Power,
             Fault::KillDaemon(_) | Fault::StartDaemon(_) | Fault::ShutDown(_) => Kind::Daemon,
-            Fault::Pause(..) => Kind::Pause,
+            Fault::KillCorosync(_) => Kind::Daemon,
+            Fault::Pause(..) | Fault::Hang(..) => Kind::Pause,
             Fault::Partition(_) | Fault::Heal | Fault::Deaf(_) | Fault::Hears(_) => Kind::Cut,
             Fault::Unheard { .. } | Fault::LinkFails(_) | Fault::LinkWorks(_) => Kind::Cut,
             Fault::WitnessStops | Fault::WitnessStarts => Kind::Cut,
@@ -212,6 +217,10 @@ impl Fault {
             ["power", "off", ref names @ ..] => Fault::PowerOff(nodes(names)?),
             ["power", "on", ref names @ ..] => Fault::PowerOn(nodes(names)?),
             ["kill", "daemon", "on", name] => Fault::KillDaemon(node(name)?),
+            ["daemon", "on", name, "hangs", "for", time] => {
+                Fault::Hang(node(name)?, duration(time)?)
+            }
+            ["kill", "corosync", "on", name] => Fault::KillCorosync(node(name)?),
             ["start", "daemon", "on", name] => Fault::StartDaemon(node(name)?),
             ["shut", "down", name] => Fault::ShutDown(node(name)?),
             ["pause", name, "for", time] => Fault::Pause(node(name)?, duration(time)?),
@@ -307,6 +316,8 @@ impl fmt::Display for Fault {
             Fault::PowerOff(ids) => write!(f, "power off {}", named(ids)),
             Fault::PowerOn(ids) => write!(f, "power on {}", named(ids)),
             Fault::KillDaemon(id) => write!(f, "kill daemon on node{id}"),
+            Fault::Hang(id, time) => write!(f, "daemon on node{id} hangs for {}", Seconds(*time)),
+            Fault::KillCorosync(id) => write!(f, "kill corosync on node{id}"),
             Fault::StartDaemon(id) => write!(f, "start daemon on node{id}"),
             Fault::ShutDown(id) => write!(f, "shut down node{id}"),
             Fault::Pause(id, time) => write!(f, "pause node{id} for {}", Seconds(*time)),

@@ -82,13 +82,13 @@ impl World {
         host.outages += 1;
         host.cut_at = Some(now);
         host.fed_at = None;
-        host.daemon = None;
+        (host.ring, host.daemon) = (None, None);
         host.unfenced = false;
         host.started.clear();
         host.moved_away.clear();
         host.running.clear();
         host.wake_at = None;
-        host.paused_until = Instant(0);
+        (host.paused_until, host.hangs_until) = (Instant(0), Instant(0));
     }
 
     /// The host's resources keep running.
@@ -100,9 +100,15 @@ impl World {
         self.interrupt_disk(id);
         self.hang_up(id);
         let host = self.host(id);
-        host.daemon = None;
+        let member = host.daemon.take().and_then(|daemon| daemon.member);
         host.running.clear();
-        host.wake_at = None;
+        host.hangs_until = Instant(0);
+        if self.on_corosync {
+            self.disconnect(id, member);
+        } else {
+            let host = self.host(id);
+            (host.ring, host.wake_at) = (None, None);
+        }
     }
 
     /// A write in progress may have been completed without being reported.
@@ -130,6 +136,8 @@ impl World {
             }
             Fault::PowerOn(ids) => ids.iter().for_each(|id| self.switched_on(*id)),
             Fault::KillDaemon(id) => self.kill_daemon(*id),
+            Fault::KillCorosync(id) => self.kill_corosync(*id),
+            Fault::Hang(id, time) => self.hang(*id, *time),
             Fault::StartDaemon(id) => self.switched_on(*id),
             Fault::ShutDown(id) if self.paused(*id).is_some() => {}
             Fault::ShutDown(id) => self.input(*id, Input::Shutdown),

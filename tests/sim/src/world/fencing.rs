@@ -6,7 +6,6 @@ use membership_base::NodeId;
 use std::time::Duration;
 
 use super::far::FAR;
-use super::host::PATIENCE;
 use super::{What, World, watchdog};
 
 /// The effect of a fence agent that was killed after its timeout: it may or may not have cut the
@@ -133,7 +132,7 @@ impl World {
         let waited = self.now.since(since);
         // A node without a configured name counts as absent until it has told it, and absences add up.
         let nameless = if self.network.unnamed { TELLS_NAME } else { Duration::ZERO };
-        self.checker.require(waited + nameless >= PATIENCE, || {
+        self.checker.require(waited + nameless >= self.patience(), || {
             format!(
                 "patience: node {by} has node {target} fenced {} ms after it went missing, and it \
                  is up",

@@ -12,10 +12,10 @@ const GROUPS: u8 = 254;
 /// Programs on each host.
 const PROGRAMS: u64 = 3;
 
-/// The groups of a daemon, and how much the ring has delivered for them.
+/// The groups of a host, and how much the ring has delivered for them.
 pub(crate) struct Programs {
-    groups: Groups,
-    at: Point,
+    pub(super) groups: Groups,
+    pub(super) at: Point,
 }
 
 impl Programs {
@@ -43,8 +43,8 @@ impl World {
             if self.paused(id).is_some() {
                 continue;
             }
-            let Some(daemon) = &mut self.host(id).daemon else { continue };
-            let groups = &mut daemon.programs.groups;
+            let Some(ring) = &mut self.host(id).ring else { continue };
+            let groups = &mut ring.programs.groups;
             for program in 0..PROGRAMS {
                 let (client, pid) = (ClientId(program), u32::try_from(program).unwrap_or(0));
                 let name = if program == 0 { b"odd".to_vec() } else { b"all".to_vec() };
@@ -61,8 +61,8 @@ impl World {
     }
 
     pub(super) fn group_view(&mut self, id: NodeId, ring: &RingView) {
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        let Programs { groups, at } = &mut daemon.programs;
+        let Some(own) = &mut self.host(id).ring else { return };
+        let Programs { groups, at } = &mut own.programs;
         if ring.transitional {
             at.next = ring.ring;
             return;
@@ -74,51 +74,51 @@ impl World {
     }
 
     pub(super) fn group_message(&mut self, id: NodeId, delivered: Delivered) {
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        daemon.programs.at.message += 1;
-        daemon.programs.groups.delivered(delivered);
+        let Some(ring) = &mut self.host(id).ring else { return };
+        ring.programs.at.message += 1;
+        ring.programs.groups.delivered(delivered);
         self.tell_programs(id);
     }
 
-    fn tell_programs(&mut self, id: NodeId) {
+    pub(super) fn tell_programs(&mut self, id: NodeId) {
         // To send something may deliver it at once, and what came before has to be told first.
         let (mut to_send, mut tolerates) = (Vec::new(), None);
-        while let Some(daemon) = &mut self.host(id).daemon {
-            let at = daemon.programs.at;
-            match daemon.programs.groups.poll_effect() {
-                Some(Effect::Broadcast(bytes)) => {
-                    to_send.push([&[GROUPS][..], &bytes].concat());
-                }
-                Some(Effect::Changed { group, members, .. }) => {
+        while let Some(ring) = &mut self.host(id).ring
+            && let Some(effect) = ring.programs.groups.poll_effect()
+        {
+            let at = ring.programs.at;
+            self.report_group(id, &effect);
+            match effect {
+                Effect::Broadcast(bytes) => to_send.push([&[GROUPS][..], &bytes].concat()),
+                Effect::Changed { group, members, .. } => {
                     self.checker.group_changed(id, at, &group, members);
                 }
-                Some(Effect::Message { group, from, bytes, start, .. }) => {
+                Effect::Message { group, from, bytes, start, .. } => {
                     self.checker.group_message(id, at, &group, from, &bytes[start..]);
                 }
-                Some(Effect::ToleratePauses(new)) => tolerates = Some(new),
-                Some(_) => {}
-                None => break,
+                Effect::ToleratePauses(new) => tolerates = Some(new),
+                _ => {}
             }
         }
         let now = self.now;
-        if let Some((daemon, tolerates)) = self.host(id).daemon.as_mut().zip(tolerates) {
-            daemon.totem.handle(now, Input::ToleratePauses(tolerates));
+        if let Some((ring, tolerates)) = self.host(id).ring.as_mut().zip(tolerates) {
+            ring.totem.handle(now, Input::ToleratePauses(tolerates));
         }
-        to_send.into_iter().for_each(|bytes| self.submit(id, bytes, Guarantee::Agreed));
+        to_send.into_iter().for_each(|bytes| self.broadcast(id, bytes, Guarantee::Agreed));
     }
 
     /// What the ring has yet to deliver to some hosts: until then they may know different processes.
     pub(super) fn group_messages_left(&self) -> Option<String> {
-        let daemons = self.hosts.values().filter_map(|host| host.daemon.as_ref());
-        let points: Vec<Point> = daemons.map(|daemon| daemon.programs.at).collect();
+        let rings = self.hosts.values().filter_map(|host| host.ring.as_ref());
+        let points: Vec<Point> = rings.map(|ring| ring.programs.at).collect();
         let differ = points.windows(2).any(|two| two[0] != two[1]);
         differ.then(|| format!("groups: not all hosts have the same messages: {points:?}"))
     }
 
     /// In the end all hosts know the same processes.
     pub(super) fn check_groups(&mut self) {
-        let daemons = self.hosts.values().filter_map(|host| host.daemon.as_ref());
-        let all = daemons.map(|daemon| daemon.programs.groups.all().collect::<Vec<_>>());
+        let rings = self.hosts.values().filter_map(|host| host.ring.as_ref());
+        let all = rings.map(|ring| ring.programs.groups.all().collect::<Vec<_>>());
         let all: Vec<_> = all.collect();
         let same = all.windows(2).all(|two| two[0] == two[1]);
         let text = || format!("groups: the hosts know different processes: {all:?}");

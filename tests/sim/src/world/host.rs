@@ -9,16 +9,14 @@ use crm_executor::StartedWith;
 use crm_history::Recorder;
 use crm_node::{Input, Node, Setup};
 use fence_agents_sbd::Watcher;
-use membership_base::{Guarantee, Instant, NodeId, View};
-use membership_qdevice::client::Client;
-use membership_qdevice::wire::RingId;
-use membership_quorum::{Rules, Views};
-use membership_totem::{NodeLinks, Settings, Totem};
+use membership_base::{Incarnation, Instant, NodeId, View};
+use membership_quorum::Rules;
 
 use super::alerts::LastAlert;
-use super::groups::Programs;
+use super::corosync::Member;
 use super::releases::Release;
-use super::{Network, Run, WALL_MS, witness};
+use super::ring::Ring;
+use super::{Network, Run, WALL_MS};
 use crate::disk::Disk;
 
 /// How long a missing node may take to return before it is fenced.
@@ -54,25 +52,17 @@ impl Absences {
 
 /// A daemon that is up.
 pub(crate) struct Daemon {
-    pub(crate) totem: Totem,
     pub(crate) node: Node,
-    pub(crate) views: Views,
-    /// Programs that are in process groups.
-    pub(crate) programs: Programs,
-    /// Its connection to the witness, if there is one.
-    pub(crate) device: Option<Client>,
-    /// The last ring.
-    pub(crate) ring: RingId,
-    /// When it has installed the ring.
-    pub(crate) installed: Instant,
+    /// Its connection to Corosync, while it has one.
+    pub(crate) member: Option<Member>,
     /// It has left the ring, and only stops what runs on its host.
     pub(crate) left: bool,
+    /// Resources that were migrated to its host after that. Only a fence can end them.
+    pub(crate) arrived: Vec<String>,
     /// It says nothing more, although its ring goes on.
     pub(crate) silent: bool,
     /// The same from the election of a DC on.
     pub(crate) silent_after_election: bool,
-    /// The last transitional view.
-    pub(crate) transitional: u64,
     pub(crate) view: View,
     /// The view in which messages are delivered, which may be a transitional one.
     pub(crate) delivering: View,
@@ -80,10 +70,6 @@ pub(crate) struct Daemon {
     pub(crate) absences: Absences,
     /// Distinguishes this daemon from earlier ones, so that late events of those are dropped.
     pub(crate) incarnation: u64,
-    /// Messages that the ring has not taken yet, in order.
-    pub(crate) outbox: VecDeque<(Vec<u8>, Guarantee)>,
-    /// Whether the ring has refused a message, which is submitted again a moment later.
-    pub(crate) ring_is_full: bool,
     /// Inputs caused by effects; they are handled first.
     pub(crate) own: VecDeque<Input>,
     /// The view and version at which its CIB was last compared with the others.
@@ -98,8 +84,6 @@ pub(crate) struct Daemon {
     pub(crate) cache: ModelCache,
     /// The first thing that it has learned since it requested its last plan.
     pub(crate) missed: Option<String>,
-    /// Its ring is looking for members.
-    pub(crate) gathering: bool,
     /// What it watches its disks with, in runs with disks.
     pub(crate) watcher: Option<Watcher>,
 }
@@ -127,11 +111,16 @@ pub(crate) struct Host {
     pub(crate) hangs_when_joining: bool,
     /// Its next daemon hangs after it has greeted them.
     pub(crate) hangs_after_greeting: bool,
+    pub(crate) ring: Option<Ring>,
     pub(crate) daemon: Option<Daemon>,
+    /// The last process id of a daemon.
+    pub(crate) pids: u32,
     /// The reading of its wall clock when the simulation began.
     pub(crate) clock: Duration,
     /// The end of its pause.
     pub(crate) paused_until: Instant,
+    /// The end of a pause of its daemon alone.
+    pub(crate) hangs_until: Instant,
     /// The time of its next scheduled wake-up.
     pub(crate) wake_at: Option<Instant>,
     /// Whether it may use the shared storage; lost with the power.
@@ -164,9 +153,12 @@ impl Host {
             ring_is_full: false,
             hangs_when_joining: false,
             hangs_after_greeting: false,
+            ring: None,
             daemon: None,
+            pids: 0,
             clock: Duration::from_millis(WALL_MS),
             paused_until: Instant(0),
+            hangs_until: Instant(0),
             wake_at: None,
             unfenced: false,
             started: BTreeMap::new(),
@@ -177,6 +169,23 @@ impl Host {
         }
     }
 
+    /// When its daemon goes on.
+    pub(crate) fn resumes(&self) -> Instant {
+        self.paused_until.max(self.hangs_until)
+    }
+
+    /// The incarnation of a program that starts now.
+    pub(crate) fn next_incarnation(&mut self, now: Instant) -> Incarnation {
+        self.disk.incarnation = self.disk.incarnation.next(self.clock + now.since(Instant(0)));
+        self.disk.incarnation
+    }
+
+    /// Whether its daemon knows that the ring is looking for members. Corosync does not tell.
+    pub(crate) fn is_gathering(&self) -> bool {
+        let is_own = self.daemon.as_ref().is_some_and(|daemon| daemon.member.is_none());
+        is_own && self.ring.as_ref().is_some_and(|ring| ring.gathering)
+    }
+
     /// Starts a daemon from what is on disk.
     pub(crate) fn boot(
         &mut self,
@@ -184,19 +193,9 @@ impl Host {
         nodes: &BTreeMap<NodeId, String>,
         rules: &Rules,
         network: Network,
-        watchdog: Option<Duration>,
+        (patience, watchdog): (Duration, Option<Duration>),
     ) {
-        let incarnation = self.disk.incarnation.next(self.clock + now.since(Instant(0)));
-        self.disk.incarnation = incarnation;
-        let links = |id: &NodeId| NodeLinks { node: *id, links: (0..network.links).collect() };
-        let mut settings = Settings::new(self.id, nodes.keys().map(links).collect());
-        settings.key = network.encrypted.then(|| vec![7; 128]);
-        settings.incarnation = incarnation;
-        settings.versions = self.release.versions();
-        settings.salt = incarnation.0.wrapping_mul(0x9e37_79b9);
-        settings.timing.tolerated = network.tolerated;
-        settings.timing.token = settings.timing.token.max(network.tolerated);
-        settings.ring_seq = self.disk.ring_seq;
+        let incarnation = self.next_incarnation(now);
         let cib = self.disk.load().expect("what was written in order can be read");
         let recorder = Recorder::new(&cib);
         let (mut nodes, mut unnamed) = (nodes.clone(), BTreeMap::new());
@@ -215,7 +214,7 @@ impl Host {
             incarnation,
             // Most runs do without encryption to save time.
             encrypted: true,
-            patience: PATIENCE,
+            patience,
             // In these runs they are also online whenever they start, whatever the CIB says.
             start_standby: network.unnamed.then_some(false),
             watchdog,
@@ -228,23 +227,16 @@ impl Host {
         });
         self.fed_at = watchdog.map(|_| now);
         self.daemon = Some(Daemon {
-            totem: Totem::new(settings, now),
-            views: Views::new(Rules { me: self.id, ..rules.clone() }),
-            programs: Programs::new(self.id),
-            device: witness::client_of(self.id, rules),
-            ring: RingId::default(),
-            installed: now,
+            member: None,
             left: false,
+            arrived: Vec::new(),
             silent: false,
             silent_after_election: false,
-            transitional: 0,
             node,
             view: View::default(),
             delivering: View::default(),
             absences: Absences::default(),
             incarnation: incarnation.0,
-            outbox: VecDeque::new(),
-            ring_is_full: false,
             own: VecDeque::new(),
             compared: None,
             recorder,
@@ -252,7 +244,6 @@ impl Host {
             asked_logs: Vec::new(),
             cache: ModelCache::default(),
             missed: None,
-            gathering: true,
             watcher: None,
         });
         self.running.clear();

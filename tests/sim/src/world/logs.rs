@@ -35,7 +35,7 @@ struct Asked {
     host: NodeId,
     at: Instant,
     /// The ring of the host; see [`World::settled_ring`].
-    ring: Option<RingId>,
+    ring: Option<(RingId, Option<u64>)>,
     /// Whether the faults were over.
     healed: bool,
 }
@@ -166,16 +166,19 @@ impl World {
     }
 
     /// The last ring of a host, if its node knows the members and gets their messages.
-    fn settled_ring(&self, id: NodeId) -> Option<RingId> {
-        let daemon = self.hosts[&id].daemon.as_ref()?;
-        let waits = daemon.gathering || daemon.views.is_waiting() || daemon.node.awaits_names();
-        (!waits && !daemon.left).then_some(daemon.ring)
+    fn settled_ring(&self, id: NodeId) -> Option<(RingId, Option<u64>)> {
+        let host = &self.hosts[&id];
+        let (daemon, ring) = host.daemon.as_ref().zip(host.ring.as_ref())?;
+        let waits = ring.gathering || ring.views.is_waiting() || daemon.node.awaits_names();
+        // On Corosync the members change while the ring stays the same.
+        let view = daemon.member.as_ref().map(|_| daemon.view.id);
+        (!waits && !daemon.left).then_some((ring.id, view))
     }
 
     /// Whether a node has not answered in time, although it was not paused. It may be woken a moment
     /// after its deadline.
     fn is_late(&self, asked: &Asked) -> bool {
-        let due = (asked.at + ANSWER_TIME).max(self.hosts[&asked.host].paused_until);
+        let due = (asked.at + ANSWER_TIME).max(self.hosts[&asked.host].resumes());
         self.now.since(due) > ms(1)
     }
 

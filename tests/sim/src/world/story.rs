@@ -4,6 +4,7 @@
 //! `votes-only NODE` (it only votes), `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (so
 //! many are always expected), `tie-breaker NODE...`, `witness`, `lingering-votes` (a node that does not
 //! reach the witness has its vote all the same, as may happen with `corosync-qdevice`), `links COUNT`,
+//! `on-corosync`,
 //! `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which starts after
 //! `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a machine or
 //! in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
@@ -26,6 +27,7 @@ use membership_quorum::TieBreaker;
 
 use super::far::{FAR, FAR_ID};
 use super::fault::{Fault, duration};
+use super::host::PATIENCE;
 use super::luck::Luck;
 use super::resources::{self, Workload};
 use super::{Network, PROMOTED, Scenario, What, World, ms, operator, option, votes};
@@ -195,6 +197,7 @@ impl World {
             "witness",
             "lingering-votes",
             "links",
+            "on-corosync",
             "with",
             "option",
         ];
@@ -237,7 +240,9 @@ impl World {
         }
         world.checker = Checker::new(world.rules.clone());
         let links = find("links").first().map_or(1, |n| n[0].parse().expect("a number of links"));
-        world.network = Network { links, encrypted: false, unnamed: false, tolerated: ms(0) };
+        world.on_corosync = !find("on-corosync").is_empty();
+        let tolerated = if world.on_corosync { PATIENCE } else { ms(0) };
+        world.network = Network { links, encrypted: false, unnamed: false, tolerated };
         world.calm = true;
         world.boot_takes = ms(1000);
         for id in world.names.keys().copied().collect::<Vec<_>>() {

@@ -15,6 +15,7 @@ use crm_history::Fact;
 use crm_node::{AlertCall, AlertCallId, Driver, Exit, Question, SecretErrand};
 use crm_scheduler::PlanFlags;
 use membership_base::{Guarantee, NodeId};
+use membership_corosync::group;
 use membership_totem as totem;
 
 use super::dumps::LISTENER;
@@ -51,7 +52,8 @@ impl Surroundings<'_> {
                 self.world.checker.left(id);
             }
             Exit::Failed { ref left } => {
-                let left: Vec<String> = left.iter().map(|id| base(id).to_owned()).collect();
+                let mut left: Vec<String> = left.iter().map(|id| base(id).to_owned()).collect();
+                left.extend(self.world.host(id).daemon.iter().flat_map(|d| d.arrived.clone()));
                 self.world.checker.ended(id, &left);
             }
         }
@@ -268,21 +270,27 @@ impl Driver for Surroundings<'_> {
 
     fn leave_ring(&mut self) {
         let now = self.world.now;
+        if self.world.on_corosync {
+            self.world.leave_group(self.id);
+        } else if let Some(ring) = &mut self.world.host(self.id).ring {
+            ring.totem.handle(now, totem::Input::Leave);
+        }
         if let Some(daemon) = &mut self.world.host(self.id).daemon {
-            daemon.totem.handle(now, totem::Input::Leave);
             daemon.left = true;
         }
     }
 
     fn synced(&mut self, view: u64) {
+        if self.world.on_corosync {
+            return self.world.tell_member(self.id, group::Input::Synced(view));
+        }
         let now = self.world.now;
         let host = self.world.host(self.id);
-        if let Some(daemon) = &mut host.daemon
+        if let Some((daemon, ring)) = host.daemon.as_mut().zip(host.ring.as_mut())
             && daemon.view.id == view
         {
-            daemon.views.up_to_date();
-            let attachment = daemon.views.quorum().attachment();
-            daemon.totem.handle(now, totem::Input::Attach(attachment));
+            ring.views.up_to_date();
+            ring.attach(now);
             if daemon.view.members.len() > 1 {
                 daemon.silent |= std::mem::take(&mut host.hangs_when_joining);
                 daemon.silent_after_election |= std::mem::take(&mut host.hangs_after_greeting);

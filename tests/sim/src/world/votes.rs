@@ -6,7 +6,6 @@ use std::time::Duration;
 use crm_node::Exit;
 use membership_base::NodeId;
 use membership_quorum::{Device, Rules, TieBreaker};
-use membership_totem as totem;
 
 use super::{What, World, ms};
 
@@ -85,14 +84,16 @@ impl World {
     pub(super) fn says_farewell(&mut self, id: NodeId, exit: &Exit) -> bool {
         let now = self.now;
         let has_left = matches!(exit, Exit::Failed { .. });
-        let Some(daemon) = self.host(id).daemon.as_mut().filter(|_| !has_left) else {
+        let host = self.host(id);
+        let Some((daemon, ring)) =
+            host.daemon.as_mut().zip(host.ring.as_mut()).filter(|_| !has_left)
+        else {
             return false;
         };
-        let Some(farewell) = daemon.views.farewell() else { return false };
+        let Some(farewell) = ring.views.farewell() else { return false };
         if !std::mem::replace(&mut daemon.silent, true) {
-            let (incarnation, attachment) =
-                (daemon.incarnation, daemon.views.quorum().attachment());
-            daemon.totem.handle(now, totem::Input::Attach(attachment));
+            let incarnation = daemon.incarnation;
+            ring.attach(now);
             self.checker.leaves(id);
             self.send_control(id, farewell);
             self.after(20, 60, What::End { host: id, incarnation, exit: exit.clone() });

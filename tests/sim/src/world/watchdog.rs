@@ -37,8 +37,8 @@ impl World {
         } else if self.workload.has_disks() {
             self.look_at_disks(id)
         } else {
-            let daemon = self.host(id).daemon.as_ref();
-            daemon.is_some_and(|daemon| daemon.node.may_live(daemon.gathering))
+            let host = &self.hosts[&id];
+            host.daemon.as_ref().is_some_and(|daemon| daemon.node.may_live(host.is_gathering()))
         };
         let host = self.host(id);
         if may_live {

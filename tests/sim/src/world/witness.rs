@@ -10,6 +10,7 @@ use membership_qdevice::server::{self, ConnectionId, Server};
 use membership_qdevice::wire::{Algorithm, RingId, TieBreaker, Tls};
 use membership_quorum::{Control, Rules};
 
+use super::ring::Ring;
 use super::{What, World, ms};
 
 /// How long a vote is valid without a sign of life.
@@ -126,7 +127,7 @@ impl World {
 
     pub(super) fn device(&mut self, id: NodeId, input: client::Input) {
         let now = self.now;
-        if let Some(device) = self.host(id).daemon.as_mut().and_then(|d| d.device.as_mut()) {
+        if let Some(device) = self.host(id).ring.as_mut().and_then(|ring| ring.device.as_mut()) {
             device.handle(now, input);
             self.drain(id);
         }
@@ -156,9 +157,9 @@ impl World {
 
     pub(super) fn send_control(&mut self, id: NodeId, control: Control) {
         let bytes = [&[CONTROL][..], &control.encode()].concat();
-        if let Some(daemon) = &mut self.host(id).daemon {
-            daemon.outbox.push_back((bytes, Guarantee::Safe));
-            let incarnation = daemon.incarnation;
+        if let Some(ring) = &mut self.host(id).ring {
+            ring.outbox.push_back((bytes, Guarantee::Safe));
+            let incarnation = ring.incarnation;
             self.schedule(self.now, What::Resubmit(id, incarnation));
         }
     }
@@ -168,11 +169,10 @@ impl World {
         if control == Control::Leave {
             self.checker.farewell(id, sender);
         }
-        let Some(daemon) = &mut self.host(id).daemon else { return };
-        daemon.views.control(sender, control);
-        let attachment = daemon.views.quorum().attachment();
-        let ring = daemon.ring;
-        self.ring(id, |t, now| t.handle(now, membership_totem::Input::Attach(attachment)));
+        let Some(own) = &mut self.host(id).ring else { return };
+        own.views.control(sender, control);
+        let ring = own.id;
+        self.ring(id, Ring::attach);
         if let Control::Device { ring: seq, vote } = control
             && sender == id
             && seq == ring.seq
@@ -184,9 +184,9 @@ impl World {
     /// A host has installed a ring.
     pub(super) fn tell_device(&mut self, id: NodeId, ring: RingId, members: Vec<NodeId>) {
         let now = self.now;
-        if let Some(daemon) = &mut self.host(id).daemon {
-            daemon.ring = ring;
-            if let Some(device) = &mut daemon.device {
+        if let Some(own) = &mut self.host(id).ring {
+            own.id = ring;
+            if let Some(device) = &mut own.device {
                 device.handle(now, client::Input::Ring { ring, members });
             }
         }
@@ -201,15 +201,16 @@ impl World {
             return;
         }
         let daemons = self.hosts.values().filter_map(|host| Some((host, host.daemon.as_ref()?)));
-        let knows = |(host, daemon): &(&super::Host, &super::host::Daemon)| {
-            let members = &daemon.views.view().members;
+        let knows = |(host, _): &(&super::Host, _)| {
+            let Some(ring) = &host.ring else { return false };
+            let members = &ring.views.view().members;
             let others = self.hosts.values().filter(|other| other.daemon.is_some());
             let reached = |other: &&super::Host| !self.faults.are_apart(host.id, other.id);
             let settled =
-                self.now > daemon.installed + NOTICE && self.now > host.paused_until + AWAKE;
+                self.now > ring.installed + NOTICE && self.now > host.paused_until + AWAKE;
             // Without a ring, nothing can be ordered.
             settled
-                && !daemon.gathering
+                && !ring.gathering
                 && others.filter(reached).all(|other| members.contains(&other.id))
         };
         let quorate =

@@ -1,0 +1,249 @@
+//! Daemons on top of Corosync. Our ring stands for that, with its process groups and its vote counter: here it
+//! is a program of its own, which goes on voting when the daemon of its host ends or hangs.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use membership_base::{NodeId, PROTOCOL, View};
+use membership_corosync::group::{Effect, Group, Input, Process, Ring};
+use membership_cpg::{self as cpg, ClientId, Name};
+use membership_quorum::Rules;
+
+use super::host::Daemon;
+use super::resources::PLAYED;
+use super::{Scenario, World, votes};
+
+/// How long a daemon may take to be restarted before its host is fenced.
+pub(super) const RESTART_TIME: Duration = Duration::from_secs(2);
+
+/// Whether the daemons of a random run are on Corosync: about one in ten are. Where votes depend on what
+/// daemons say, our vote counter does not behave like that of Corosync.
+pub(super) fn is_used(scenario: &Scenario) -> bool {
+    let rules = votes::rules(&scenario.names(), scenario.seed);
+    let is_plain = rules.device.is_none()
+        && rules.last_man_standing.is_none()
+        && !rules.allow_downscale
+        && rules.votes_only.is_empty();
+    scenario.seed > PLAYED && scenario.seed % 19 < 3 && is_plain
+}
+
+/// A daemon's connection to Corosync.
+pub(crate) struct Member {
+    pub(super) group: Group,
+    client: ClientId,
+    /// What the daemon has yet to read.
+    reports: VecDeque<Report>,
+    /// The group and the ring, as far as it has read.
+    processes: BTreeSet<Process>,
+    hosts: Vec<NodeId>,
+    transitional: Option<Transitional>,
+}
+
+enum Report {
+    Input(Input),
+    /// Only for the checks: Corosync tells programs of a change after the last messages of the old ring, and
+    /// only hosts that proceed together have the same ones of these.
+    Transitional(Transitional),
+}
+
+/// The number and the members of a transitional membership.
+type Transitional = (u64, Vec<NodeId>);
+
+/// A number for each view, by which the checks know it. The daemons' own ones begin anew when all of them are
+/// restarted, and other partitions have the same.
+#[derive(Default)]
+pub(super) struct ViewNumbers(BTreeMap<(u64, Vec<Process>, Option<Transitional>), u64>);
+
+impl ViewNumbers {
+    /// The number of a member's last view.
+    fn of(&mut self, member: &Member, view: &View) -> u64 {
+        let members = member.processes.iter().filter(|p| view.members.contains(&p.node));
+        let key = (view.id, members.copied().collect(), member.transitional.clone());
+        let next = self.0.len() as u64 + 1;
+        *self.0.entry(key).or_insert(next)
+    }
+}
+
+fn process(process: &cpg::Process) -> Process {
+    Process { node: process.node, pid: process.pid }
+}
+
+impl World {
+    /// Starts Corosync on a host unless it runs.
+    pub(super) fn start_corosync(&mut self, id: NodeId) {
+        if self.hosts[&id].ring.is_none() {
+            let now = self.now;
+            let incarnation = self.host(id).next_incarnation(now);
+            self.host(id).ring = Some(self.new_ring(id, incarnation, PROTOCOL));
+            self.start_ring(id);
+        }
+    }
+
+    /// Corosync crashes.
+    pub(super) fn kill_corosync(&mut self, id: NodeId) {
+        if self.on_corosync {
+            self.host(id).ring = None;
+            self.fail(id, "the connection to Corosync has ended".to_owned());
+        }
+    }
+
+    /// A daemon that has started joins the group of the daemons.
+    pub(super) fn join_group(&mut self, id: NodeId) {
+        let (now, rules) = (self.now, Rules { me: id, ..self.rules.clone() });
+        let host = self.host(id);
+        let (Some(ring), Some(daemon)) = (&mut host.ring, &mut host.daemon) else { return };
+        host.pids += 1;
+        let (me, client) = (Process { node: id, pid: host.pids }, ClientId(daemon.incarnation));
+        let group = Name::try_from(b"systole".to_vec()).unwrap_or_default();
+        ring.programs.groups.connected(client);
+        ring.programs.groups.join(client, group, me.pid, true).expect("the process is new");
+        daemon.member = Some(Member {
+            group: Group::new(now, me, host.release.versions(), rules),
+            client,
+            reports: VecDeque::new(),
+            processes: BTreeSet::new(),
+            hosts: Vec::new(),
+            transitional: None,
+        });
+        self.report_quorum(id);
+        self.tell_programs(id);
+    }
+
+    /// A daemon hangs for a while, and Corosync goes on.
+    pub(super) fn hang(&mut self, id: NodeId, time: Duration) {
+        let until = self.now + time;
+        if self.member(id).is_some() {
+            let host = self.host(id);
+            host.hangs_until = host.hangs_until.max(until);
+        }
+    }
+
+    /// A daemon leaves the group.
+    pub(super) fn leave_group(&mut self, id: NodeId) {
+        let member = self.host(id).daemon.as_mut().and_then(|daemon| daemon.member.take());
+        self.disconnect(id, member);
+    }
+
+    /// Corosync notices that a connection has ended.
+    pub(super) fn disconnect(&mut self, id: NodeId, member: Option<Member>) {
+        let now = self.now;
+        if let Some((ring, member)) = self.host(id).ring.as_mut().zip(member) {
+            ring.programs.groups.disconnected(now, member.client);
+            self.tell_programs(id);
+        }
+    }
+
+    fn member(&mut self, id: NodeId) -> Option<&mut Member> {
+        self.host(id).daemon.as_mut()?.member.as_mut()
+    }
+
+    /// Has the daemon of a host read this in due course.
+    pub(super) fn tell_member(&mut self, id: NodeId, input: Input) {
+        if let Some(member) = self.member(id) {
+            member.reports.push_back(Report::Input(input));
+        }
+    }
+
+    /// Corosync has installed a membership, and has counted its votes.
+    pub(super) fn report_view(&mut self, id: NodeId, view: View, transitional: bool) {
+        if !transitional {
+            self.report_quorum(id);
+        } else if let Some(member) = self.member(id) {
+            member.reports.push_back(Report::Transitional((view.id, view.members)));
+        }
+    }
+
+    /// Tells a daemon the verdict on the last ring.
+    fn report_quorum(&mut self, id: NodeId) {
+        let Some(ring) = &self.hosts[&id].ring else { return };
+        let (last, quorate) = (ring.programs.at.ring, ring.views.view().quorate);
+        self.tell_member(
+            id,
+            Input::Quorum { ring: Ring { node: last.rep.0, seq: last.seq }, quorate },
+        );
+    }
+
+    /// Tells a daemon what happens in its group, as `libcpg` does.
+    pub(super) fn report_group(&mut self, id: NodeId, effect: &cpg::Effect) {
+        let Some(client) = self.member(id).map(|member| member.client) else { return };
+        let input = match effect {
+            cpg::Effect::Changed { to, members, left, .. } if to.contains(&client) => {
+                let left = left.iter().map(|(left, _)| process(left)).collect();
+                Input::Members { members: members.iter().map(process).collect(), left }
+            }
+            cpg::Effect::Ring { to, ring, members } if to.contains(&client) => {
+                Input::Ring(Ring { node: ring.node.0, seq: ring.seq }, members.clone())
+            }
+            cpg::Effect::Message { to, from, bytes, start, .. } if to.contains(&client) => {
+                Input::Message { from: process(from), bytes: bytes[*start..].to_vec() }
+            }
+            _ => return,
+        };
+        self.tell_member(id, input);
+    }
+
+    /// Has a daemon carry out the next effect of its group, or read the next report. Returns whether there
+    /// was anything to do.
+    pub(super) fn member_step(&mut self, id: NodeId) -> bool {
+        let now = self.now;
+        let Some(member) = self.member(id) else { return false };
+        if let Some(effect) = member.group.poll_effect() {
+            self.member_effect(id, effect);
+            return true;
+        }
+        let input = match member.reports.pop_front() {
+            Some(Report::Input(input)) => input,
+            Some(Report::Transitional(transitional)) => {
+                member.transitional = Some(transitional);
+                self.renumber(id);
+                return true;
+            }
+            None => return false,
+        };
+        match &input {
+            Input::Members { members, .. } => member.processes.clone_from(members),
+            Input::Ring(_, hosts) => (member.hosts, member.transitional) = (hosts.clone(), None),
+            _ => {}
+        }
+        member.group.handle(now, input);
+        true
+    }
+
+    /// For the checks, what is delivered from now on belongs to another view, which proves nothing.
+    fn renumber(&mut self, id: NodeId) {
+        let daemon = self.hosts.get_mut(&id).and_then(|host| host.daemon.as_mut());
+        if let Some(Daemon { member: Some(member), delivering, .. }) = daemon {
+            delivering.id = self.view_numbers.of(member, member.group.view());
+            delivering.quorate = false;
+        }
+    }
+
+    fn member_effect(&mut self, id: NodeId, effect: Effect) {
+        let host = self.hosts.get_mut(&id).expect("every configured node has a host");
+        let member = host.daemon.as_ref().and_then(|daemon| daemon.member.as_ref());
+        let Some((ring, member)) = host.ring.as_mut().zip(member) else { return };
+        match effect {
+            Effect::Send(bytes) => {
+                ring.programs.groups.send(member.client, &bytes).expect("it has joined");
+                self.tell_programs(id);
+            }
+            Effect::View(view) => {
+                self.checker.votes(&View { members: member.hosts.clone(), ..view.clone() });
+                let number = self.view_numbers.of(member, &view);
+                self.install(id, number, view, false);
+            }
+            Effect::Deliver(delivered) => self.delivered(id, delivered),
+            Effect::Configure => {}
+            Effect::Excluded(reason) => self.fail(id, reason),
+        }
+    }
+
+    /// A daemon cannot go on as a member. One that hangs learns of it later.
+    fn fail(&mut self, id: NodeId, reason: String) {
+        if let Some(daemon) = &mut self.host(id).daemon {
+            daemon.own.push_back(crm_node::Input::Fail { reason });
+        }
+        self.leave_group(id);
+        self.wake_at(id, self.now);
+    }
+}
