@@ -86,6 +86,8 @@ pub(crate) struct Ring {
     waiting: VecDeque<(Vec<u8>, Guarantee)>,
     waiting_bytes: usize,
     is_corked: bool,
+    /// A message was refused. None may follow it, even if it is smaller.
+    has_overflowed: bool,
 }
 
 impl Ring {
@@ -138,7 +140,8 @@ impl Ring {
     /// If so much waits already that the ring cannot have moved for long. The message is lost then,
     /// and with it guarantees that the node relies on, so the node must end.
     pub(crate) fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
-        if self.waiting_bytes + bytes.len() > WAITING_MAX {
+        self.has_overflowed |= self.waiting_bytes + bytes.len() > WAITING_MAX;
+        if self.has_overflowed {
             return Err(format!(
                 "{} bytes of messages are waiting, as the ring accepts none",
                 self.waiting_bytes
@@ -425,6 +428,7 @@ impl Prepared {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             is_corked: false,
+            has_overflowed: false,
         })
     }
 
@@ -589,15 +593,28 @@ mod tests {
         fn leave(&self) {}
     }
 
-    #[test]
-    fn messages_are_collected_but_no_tool_is_refused_for_that() {
-        let mut ring = Ring {
+    fn ring() -> Ring {
+        Ring {
             progress: Arc::default(),
             transport: Box::new(Roomy),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             is_corked: false,
-        };
+            has_overflowed: false,
+        }
+    }
+
+    #[test]
+    fn no_message_follows_one_that_was_refused() {
+        let mut ring = ring();
+        ring.send(vec![0], Guarantee::Agreed).unwrap();
+        ring.send(vec![0; WAITING_MAX + 1], Guarantee::Agreed).unwrap_err();
+        ring.send(vec![0], Guarantee::Agreed).unwrap_err();
+    }
+
+    #[test]
+    fn messages_are_collected_but_no_tool_is_refused_for_that() {
+        let mut ring = ring();
         ring.cork();
         ring.send(vec![0], Guarantee::Agreed).unwrap();
         assert_eq!(ring.backlog(), 1);

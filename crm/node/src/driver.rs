@@ -49,7 +49,8 @@ pub trait Driver {
     /// Passes a message to the ring.
     ///
     /// # Errors
-    /// If the ring has no room for it.
+    /// If the ring has no room for it, or had none for an earlier one: the members rely on getting the
+    /// messages of a node without a gap.
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String>;
     /// Writes the CIB, or what has changed in it, to disk, then sends [`Input::Persisted`] or
     /// [`Input::NotPersisted`].

@@ -59,6 +59,8 @@ pub(crate) struct Daemon {
     pub(crate) left: bool,
     /// Resources that were migrated to its host after that. Only a fence can end them.
     pub(crate) arrived: Vec<String>,
+    /// The ring has refused one of its messages.
+    pub(crate) has_overflowed: bool,
     /// It says nothing more, although its ring goes on.
     pub(crate) silent: bool,
     /// The same from the election of a DC on.
@@ -229,6 +231,7 @@ impl Host {
         self.daemon = Some(Daemon {
             member: None,
             left: false,
+            has_overflowed: false,
             arrived: Vec::new(),
             silent: false,
             silent_after_election: false,

@@ -96,13 +96,14 @@ impl Surroundings<'_> {
 
 impl Driver for Surroundings<'_> {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
-        let refuses = std::mem::take(&mut self.world.host(self.id).ring_is_full);
-        if refuses {
+        let host = self.world.host(self.id);
+        let Some(daemon) = &mut host.daemon else { return Ok(()) };
+        daemon.has_overflowed |= std::mem::take(&mut host.ring_is_full);
+        if daemon.has_overflowed {
             return Err("too many messages are waiting, as the ring accepts none".to_owned());
         }
-        let is_silent = self.world.host(self.id).daemon.as_ref().is_some_and(|daemon| {
-            daemon.silent || (daemon.silent_after_election && daemon.node.dc().is_some())
-        });
+        let is_silent =
+            daemon.silent || (daemon.silent_after_election && daemon.node.dc().is_some());
         if !is_silent {
             self.world.submit(self.id, bytes, guarantee);
         }
