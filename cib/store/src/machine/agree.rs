@@ -244,6 +244,9 @@ impl Store {
             }
             false => (self.view_term, self.view_committed),
         };
+        if self.view.quorate && self.view.exclusive && self.names_generations() {
+            self.term.name_generation();
+        }
     }
 }
 

@@ -57,6 +57,9 @@ pub(super) struct Journal {
     size: usize,
 }
 
+/// The version of the protocol from which on members can name generations after views.
+const NAMED_GENERATIONS: u8 = 11;
+
 impl Journal {
     /// When `cib.xml` has to be written.
     fn due(&self) -> Instant {
@@ -77,8 +80,25 @@ impl Store {
             return;
         }
         self.settled = true;
-        self.term.generation = self.term.generation.saturating_add(1);
+        let absent = self.votes.iter().filter(|(node, _)| !self.view.members.contains(node));
+        let absent: u64 = absent.map(|(_, votes)| u64::from(*votes)).sum();
+        if !self.names_generations() {
+            self.term.count_generation();
+        } else if 2 * absent < self.expected_votes.into() {
+            self.term.name_generation();
+        } else {
+            self.term.skip_generations();
+        }
         self.persist();
+    }
+
+    /// Whether generations are named after views. With the votes of an arbiter, several nodes that are no
+    /// majority may begin one, and lose their power before it is on all their disks. If it were counted, the
+    /// majority that follows could be a generation behind, and lose what it has acknowledged.
+    pub(super) fn names_generations(&self) -> bool {
+        let all: u64 = self.votes.values().copied().map(u64::from).sum();
+        let has_arbiter = u64::from(self.expected_votes) > all;
+        has_arbiter && self.votes.len() > 2 && self.view.version >= NAMED_GENERATIONS
     }
 
     /// Configured nodes with votes that are neither members nor known to be down. A node counts as
