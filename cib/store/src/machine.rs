@@ -13,7 +13,8 @@
 //!   them since. This begins a new generation, which wins over whatever those nodes have done in
 //!   views of their own. Without fencing, nothing is ever known about a lost node, so writes do not
 //!   wait for that, and what was acknowledged may lose against the state of the other partition.
-//! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here.
+//! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here, except that
+//!   its status can be changed.
 //! * When a view begins, the members compare their states. If these differ, the same rule selects
 //!   one on all of them: the highest term (generation, then view), then the latest change from a
 //!   quorate view, then the highest version, then a node that has been in sync since it started,
@@ -57,7 +58,7 @@ use crate::message::{Done, Lineage, Message, State, Write, WriteId};
 use crate::operation::{Operation, Who};
 use crate::version::{Term, Version};
 
-/// Why nothing is changed in a partition that is [outnumbered](View::outnumbered).
+/// Why the configuration is not changed in a partition that is [outnumbered](View::outnumbered).
 pub const OUTNUMBERED: &str = "Systole runs on too few nodes, and the others could go on without \
                                this change; start it on a majority with 'systole cluster start'";
 /// The maximum number of unanswered writes of one node that are under way; further ones wait.
@@ -430,7 +431,8 @@ impl Store {
     fn on_view(&mut self, view: View) {
         self.durable.retain(|node, _| view.members.contains(node));
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
-        self.view = View { quorate: view.quorate && !view.outnumbered, ..view };
+        let outnumbered = view.quorate && view.outnumbered;
+        self.view = View { quorate: view.quorate && !outnumbered, outnumbered, ..view };
         (self.settled, self.said_unsettled) = (false, false);
         self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
         self.phase = Phase::Comparing { states: BTreeMap::new() };
@@ -552,9 +554,12 @@ impl Store {
             return;
         }
         let view = &self.view;
+        // Whoever runs resources has to be able to give up a ticket.
+        let has_quorum =
+            |write: &Write| view.quorate || view.outnumbered && write.op.is_status_only();
         let mut refused = Vec::new();
         self.pending.retain(|p| {
-            let may = view.quorate || p.sent || p.write.force || p.write.who.internal;
+            let may = has_quorum(&p.write) || p.sent || p.write.force || p.write.who.internal;
             if !may {
                 refused.push(p.request);
             }
@@ -568,7 +573,7 @@ impl Store {
             }
             if !pending.sent {
                 pending.sent = true;
-                (pending.write.view, pending.write.quorate) = (view.id, view.quorate);
+                (pending.write.view, pending.write.quorate) = (view.id, has_quorum(&pending.write));
                 messages.push(Message::Write(pending.write.clone()));
             }
         }

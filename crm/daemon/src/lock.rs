@@ -63,7 +63,7 @@ fn lock(dir: &Path, way: fn(&File) -> Result<(), TryLockError>) -> anyhow::Resul
             return Err(error).with_context(|| format!("cannot lock {}", path.display()));
         }
     }
-    // Only the other one's message needs it, so failing to write it does not prevent the start.
+    // It is only information, so failing to write it does not prevent the start.
     let _ = file
         .set_len(0)
         .and_then(|()| file.rewind())

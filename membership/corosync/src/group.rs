@@ -33,6 +33,11 @@ const BEAT: Duration = Duration::from_secs(1);
 /// process hangs. Corosync itself notices only whether the process and its host are alive. Time alone says
 /// nothing, as Corosync delivers nothing while it forms a ring.
 const BEATS_MISSED_MAX: u32 = 5;
+/// The views in one of Corosync's rings get numbers below those of the next ring, unless there are
+/// hundreds. The store relies on that where a term did not get to all disks.
+const RING_STEP: u64 = 256;
+/// The first version of the protocol that leaves such room, and that begins a view after each reload.
+const VIEWS_VERSION: u8 = 11;
 
 /// A member of the group: one run of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -444,7 +449,13 @@ impl Group {
             }
             Message::Beat => {}
             Message::Exclude(process) => self.exclude(from, process),
-            Message::Reloaded => self.effects.push_back(Effect::Configure),
+            Message::Reloaded => {
+                self.effects.push_back(Effect::Configure);
+                // With other votes, the same members may have another standing.
+                if !self.forming && self.view.version >= VIEWS_VERSION {
+                    self.changed();
+                }
+            }
             // The sender repeats it in the next view, if that is necessary.
             Message::GoOn if self.forming => {}
             Message::GoOn => {
@@ -509,17 +520,26 @@ impl Group {
         self.waits = self.states.values().all(|state| state.waits);
         let quorate = self.judge();
         let exclusive = self.votes.is_exclusive(&members);
+        let outnumbered = self.are_outnumbered(&members);
+        if outnumbered && !self.view.outnumbered && !self.waits {
+            tracing::warn!(
+                "Systole runs on too few of the hosts that Corosync counts: the configuration cannot be \
+                 changed until it has been started on a majority"
+            );
+        }
+        let step = if version >= VIEWS_VERSION { RING_STEP } else { 1 };
+        let first = self.now.ring.seq.saturating_mul(step);
         let met = std::mem::take(&mut self.met).into_iter();
         let met = met.filter(|node| !members.contains(node)).collect();
         self.forming = false;
         self.safe = 0;
         self.received.clear();
         self.announce(View {
-            id: self.now.ring.seq.max(last + 1),
+            id: first.max(last + 1),
             quorate,
             exclusive,
             sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
-            outnumbered: self.are_outnumbered(&members),
+            outnumbered,
             transitional_members: nodes(&transitional),
             members,
             met,
@@ -543,9 +563,15 @@ impl Group {
     /// See [`View::outnumbered`]. If a minority has quorum by its own votes, the operator has asked for that.
     fn are_outnumbered(&self, members: &[NodeId]) -> bool {
         let Rules { votes, votes_only, .. } = &self.rules;
-        let is_absent = |node: &&NodeId| !members.contains(node) && !votes_only.contains(node);
-        let absent: Vec<NodeId> = votes.keys().filter(is_absent).copied().collect();
-        self.hosts.iter().any(|host| absent.contains(host)) && self.votes.is_exclusive(&absent)
+        let is_absent = |node: &NodeId| !members.contains(node) && !votes_only.contains(node);
+        // The last write may get to the disk of only one member.
+        let can_go_on_without = |one: &NodeId| {
+            let others: Vec<NodeId> = votes.keys().copied().filter(|node| node != one).collect();
+            self.votes.is_exclusive(&others)
+        };
+        self.hosts.iter().any(is_absent)
+            && !self.votes.is_exclusive(members)
+            && members.iter().any(can_go_on_without)
     }
 
     /// Ends the wait of all members, if the operator has ended it here.

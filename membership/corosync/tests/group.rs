@@ -319,7 +319,8 @@ fn members_that_stay_together_are_told_the_same() {
                 }
                 2..=12 => world.submit(process, Guarantee::Agreed),
                 13..=15 => world.submit(process, Guarantee::Safe),
-                16 => world.report(process, Input::Unblocked),
+                16 if world.random.chance(500) => world.report(process, Input::Unblocked),
+                16 => world.report(process, Input::Reloaded),
                 17..=50 => world.order(process),
                 _ => world.step(process),
             }
@@ -522,6 +523,61 @@ fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> V
         }
     }
     views
+}
+
+#[test]
+fn daemons_are_outnumbered_if_a_majority_could_go_on_without_knowing_what_they_did() {
+    let outnumbered = |rules: &Rules, nodes: &[u32], hosts: &[u32]| {
+        views(rules, nodes, hosts, Some(Input::Unblocked)).last().unwrap().outnumbered
+    };
+    let of = |count: u32| Rules {
+        votes: (1..=count).map(|node| (NodeId(node), 1)).collect(),
+        expected_votes: count,
+        ..rules(NodeId(1))
+    };
+    assert!(outnumbered(&of(3), &[1], &[1, 2]));
+    assert!(!outnumbered(&of(3), &[1, 2], &[1, 2, 3]), "they are a majority");
+    assert!(!outnumbered(&of(3), &[1], &[1]), "an operator has lowered the expected votes");
+    assert!(outnumbered(&of(4), &[1, 2], &[1, 2, 3, 4]));
+    assert!(!outnumbered(&Rules { two_node: true, ..of(2) }, &[1], &[1, 2]), "the other one waits");
+    let with_voter = Rules { votes_only: [NodeId(3)].into(), ..of(3) };
+    assert!(!outnumbered(&with_voter, &[1], &[1, 2, 3]), "the other one waits");
+}
+
+#[test]
+fn daemons_are_no_longer_outnumbered_once_the_other_hosts_only_vote() {
+    let mut world = World::new(6);
+    world.settle();
+    world.stop(&[3, 4, 5]);
+    let outnumbered = |world: &World| -> Vec<bool> {
+        world.members.values().map(|member| member.group.view().outnumbered).collect()
+    };
+    assert_eq!(outnumbered(&world), [true; 2]);
+    for (process, member) in &mut world.members {
+        let votes_only = [3, 4, 5].map(NodeId).into();
+        member.group.configure(Rules { votes_only, ..rules(process.node) });
+        member.reports.push_back(Input::Reloaded);
+    }
+    world.settle();
+    assert_eq!(outnumbered(&world), [false; 2]);
+}
+
+#[test]
+fn views_in_a_later_ring_have_higher_numbers_even_if_all_daemons_are_new() {
+    let mut world = World::new(7);
+    for _ in 0..10 {
+        world.stop(&[1]);
+        world.start(NodeId(1), PROTOCOL);
+    }
+    let number = |world: &mut World| {
+        world.settle();
+        world.members.values().map(|member| member.group.view().id).max().unwrap()
+    };
+    let before = number(&mut world);
+    world.stop(&[1, 2, 3, 4, 5]);
+    world.split(1);
+    world.start(NodeId(1), PROTOCOL);
+    assert!(number(&mut world) > before);
 }
 
 /// Whether each of the three [`views`] is `sole`, if the daemons do not wait.

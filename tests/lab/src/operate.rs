@@ -111,8 +111,8 @@ impl Cluster {
         self.sh(node, "kill -KILL $(cat /run/systole/systole.lock)").expect("the daemon runs");
     }
 
-    /// Starts a daemon on a node once the former one has ended, as systemd does: that keeps its locks for a
-    /// while after it has left the ring.
+    /// Starts a daemon on a node once the former one has ended, as systemd does. A daemon keeps its locks
+    /// for a while after it has left the ring.
     #[track_caller]
     pub fn start_daemon(&self, node: &str) {
         let start = "flock /run/systole/systole.lock flock /var/lib/pacemaker/systole.lock true; \

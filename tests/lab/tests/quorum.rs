@@ -151,6 +151,11 @@ fn on_corosync_a_daemon_that_starts_alone_waits_for_the_others() {
     let change = "property set cluster-recheck-interval=7min";
     let refused = cluster.must_fail("node1", change);
     assert!(refused.contains("Systole runs on too few nodes"), "{refused}");
+    // A ticket that cannot be revoked would let a resource run at two sites.
+    for (action, granted) in [("grant", "true\n"), ("revoke", "false\n")] {
+        let line = format!("crm_ticket -t site --{action} --force; crm_ticket -t site -G granted");
+        assert_eq!(cluster.sh("node1", &line).unwrap(), granted);
+    }
     start("node3");
     cluster.wait("a majority accepts the change", || cluster.ok("node1", change).is_ok());
     stop("node3");

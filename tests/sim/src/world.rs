@@ -291,8 +291,11 @@ impl World {
     fn new(scenario: Scenario) -> World {
         let (names, on_corosync) = (scenario.names(), corosync::is_used(&scenario));
         let mut network = Network::of(scenario.seed);
+        let mut rules = votes::rules(&names, scenario.seed);
         if on_corosync {
             network.tolerated = host::PATIENCE;
+            // So that half of the daemons can have quorum without being a majority.
+            rules.tie_breaker.take_if(|_| !scenario.seed.is_multiple_of(2));
         }
         World {
             workload: resources::Workload::of(scenario.seed),
@@ -302,8 +305,8 @@ impl World {
             events: (0, 0),
             queue: BinaryHeap::new(),
             hosts: names.keys().map(|id| (*id, Host::new(*id, secrets::first()))).collect(),
-            checker: Checker::new(votes::rules(&names, scenario.seed)),
-            rules: votes::rules(&names, scenario.seed),
+            checker: Checker::new(rules.clone()),
+            rules,
             names,
             network,
             on_corosync,

@@ -142,8 +142,8 @@ mod tests {
             self.1 += 1;
             let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
             let view = View { id: self.1, members, quorate: true, ..View::default() };
+            self.0.votes(&view);
             for host in &view.members {
-                self.0.votes(&view);
                 self.0.joined(*host, &view);
             }
             self.0.violation.is_none()

@@ -16,8 +16,8 @@ use super::{Scenario, World, votes};
 /// How long a daemon may take to be restarted before its host is fenced.
 pub(super) const RESTART_TIME: Duration = Duration::from_secs(2);
 
-/// Whether the daemons of a random run are on Corosync: about one in ten are. Where votes depend on what
-/// daemons say, our vote counter does not behave like that of Corosync.
+/// Whether the daemons of a random run are on Corosync: about one in ten are. Not with a witness, voters or
+/// expected votes that shrink: there our vote counter does not behave like that of Corosync.
 pub(super) fn is_used(scenario: &Scenario) -> bool {
     let rules = votes::rules(&scenario.names(), scenario.seed);
     let is_plain = rules.device.is_none()
@@ -33,8 +33,14 @@ pub(crate) struct Member {
     client: ClientId,
     /// What the daemon has yet to read.
     reports: VecDeque<Report>,
-    /// The group and the ring, as far as it has read.
+    seen: Seen,
+}
+
+/// The group and the ring, as far as a daemon has read.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Seen {
     processes: BTreeSet<Process>,
+    ring: u64,
     hosts: Vec<NodeId>,
     transitional: Option<Transitional>,
 }
@@ -52,16 +58,19 @@ type Transitional = (u64, Vec<NodeId>);
 /// A number for each view, by which the checks know it. The daemons' own ones begin anew when all of them are
 /// restarted, and other partitions have the same.
 #[derive(Default)]
-pub(super) struct ViewNumbers(BTreeMap<(u64, Vec<Process>, Option<Transitional>), u64>);
+pub(super) struct ViewNumbers(BTreeMap<(u64, Seen), u64>);
 
 impl ViewNumbers {
-    /// The number of a member's last view.
+    /// The number of a view that a member has at this point.
     fn of(&mut self, member: &Member, view: &View) -> u64 {
-        let members = member.processes.iter().filter(|p| view.members.contains(&p.node));
-        let key = (view.id, members.copied().collect(), member.transitional.clone());
         let next = self.0.len() as u64 + 1;
-        *self.0.entry(key).or_insert(next)
+        *self.0.entry((view.id, member.seen.clone())).or_insert(next)
     }
+}
+
+/// Corosync numbers its rings without the gaps that ours leaves for views.
+fn ring_of(node: NodeId, seq: u64) -> Ring {
+    Ring { node: node.0, seq: seq / 256 }
 }
 
 fn process(process: &cpg::Process) -> Process {
@@ -101,9 +110,7 @@ impl World {
             group: Group::new(now, me, host.release.versions(), rules),
             client,
             reports: VecDeque::new(),
-            processes: BTreeSet::new(),
-            hosts: Vec::new(),
-            transitional: None,
+            seen: Seen::default(),
         });
         self.report_quorum(id);
         self.tell_programs(id);
@@ -137,7 +144,7 @@ impl World {
         self.host(id).daemon.as_mut()?.member.as_mut()
     }
 
-    /// Has the daemon of a host read this in due course.
+    /// Queues an input for a host's daemon.
     pub(super) fn tell_member(&mut self, id: NodeId, input: Input) {
         if let Some(member) = self.member(id) {
             member.reports.push_back(Report::Input(input));
@@ -157,10 +164,7 @@ impl World {
     fn report_quorum(&mut self, id: NodeId) {
         let Some(ring) = &self.hosts[&id].ring else { return };
         let (last, quorate) = (ring.programs.at.ring, ring.views.view().quorate);
-        self.tell_member(
-            id,
-            Input::Quorum { ring: Ring { node: last.rep.0, seq: last.seq }, quorate },
-        );
+        self.tell_member(id, Input::Quorum { ring: ring_of(last.rep, last.seq), quorate });
     }
 
     /// Tells a daemon what happens in its group, as `libcpg` does.
@@ -172,7 +176,7 @@ impl World {
                 Input::Members { members: members.iter().map(process).collect(), left }
             }
             cpg::Effect::Ring { to, ring, members } if to.contains(&client) => {
-                Input::Ring(Ring { node: ring.node.0, seq: ring.seq }, members.clone())
+                Input::Ring(ring_of(ring.node, ring.seq), members.clone())
             }
             cpg::Effect::Message { to, from, bytes, start, .. } if to.contains(&client) => {
                 Input::Message { from: process(from), bytes: bytes[*start..].to_vec() }
@@ -194,15 +198,18 @@ impl World {
         let input = match member.reports.pop_front() {
             Some(Report::Input(input)) => input,
             Some(Report::Transitional(transitional)) => {
-                member.transitional = Some(transitional);
+                member.seen.transitional = Some(transitional);
                 self.renumber(id);
                 return true;
             }
             None => return false,
         };
+        let seen = &mut member.seen;
         match &input {
-            Input::Members { members, .. } => member.processes.clone_from(members),
-            Input::Ring(_, hosts) => (member.hosts, member.transitional) = (hosts.clone(), None),
+            Input::Members { members, .. } => seen.processes.clone_from(members),
+            Input::Ring(ring, hosts) => {
+                (seen.ring, seen.hosts, seen.transitional) = (ring.seq, hosts.clone(), None);
+            }
             _ => {}
         }
         member.group.handle(now, input);
@@ -228,7 +235,7 @@ impl World {
                 self.tell_programs(id);
             }
             Effect::View(view) => {
-                self.checker.votes(&View { members: member.hosts.clone(), ..view.clone() });
+                self.checker.votes(&View { members: member.seen.hosts.clone(), ..view.clone() });
                 let number = self.view_numbers.of(member, &view);
                 self.install(id, number, view, false);
             }

@@ -48,7 +48,7 @@ pub fn draw(scenario: &Scenario) -> Vec<Planned> {
         draw.shut_nodes_down(end);
     }
     if corosync::is_used(scenario) {
-        draw.part_daemons_from_corosync(end);
+        draw.lose_daemon_or_corosync(end);
     }
     if Workload::of(scenario.seed).has_far() {
         draw.lose_remote_host(end);
@@ -223,12 +223,13 @@ impl Draw {
 
     /// From time to time only one of a daemon and its Corosync works. Other hosts may follow before it is
     /// over.
-    fn part_daemons_from_corosync(&mut self, end: Duration) {
+    fn lose_daemon_or_corosync(&mut self, end: Duration) {
         self.at = ms(CALM_MS) + self.within(0, 8000);
         while self.at < end {
             let (id, time) = (self.node(), self.within(500, 15_000));
+            let left = ms((end - self.at).as_millis() as u64);
             match self.rng.below(4) {
-                0 => self.add(Fault::Hang(id, time)),
+                0 => self.add(Fault::Hang(id, time.min(left))),
                 1 => self.add(Fault::KillCorosync(id)),
                 _ => {
                     self.add(Fault::ShutDown(id));

@@ -4,10 +4,9 @@
 //! `votes-only NODE` (it only votes), `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (so
 //! many are always expected), `tie-breaker NODE...`, `witness`, `lingering-votes` (a node that does not
 //! reach the witness has its vote all the same, as may happen with `corosync-qdevice`), `links COUNT`,
-//! `on-corosync`,
-//! `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which starts after
-//! `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a machine or
-//! in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
+//! `on-corosync`, `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which
+//! starts after `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a
+//! machine or in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
 //! `with watchdogs`, `option NAME=VALUE`. Its steps begin once that cluster is up and idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
@@ -218,6 +217,10 @@ impl World {
             world.rules.votes_only.insert(id);
         }
         world.rules.expected_votes = world.rules.votes.values().sum();
+        world.on_corosync = !find("on-corosync").is_empty();
+        if world.on_corosync {
+            world.rules.tie_breaker = None;
+        }
         if let Some(names) = find("tie-breaker").first() {
             let list = names.iter().map(|name| world.named(name)).collect();
             world.rules.tie_breaker = Some(TieBreaker::List(list));
@@ -240,7 +243,6 @@ impl World {
         }
         world.checker = Checker::new(world.rules.clone());
         let links = find("links").first().map_or(1, |n| n[0].parse().expect("a number of links"));
-        world.on_corosync = !find("on-corosync").is_empty();
         let tolerated = if world.on_corosync { PATIENCE } else { ms(0) };
         world.network = Network { links, encrypted: false, unnamed: false, tolerated };
         world.calm = true;
