@@ -35,6 +35,9 @@ pub struct Views<C = Infallible> {
     view: View,
     /// The number of the last ring.
     ring: u64,
+    /// Whether the last view is transitional. Until the next one, which follows at once, the vote counter's
+    /// verdict is about other members.
+    is_transitional: bool,
     /// Whether reports are held back.
     holds: bool,
     reports: VecDeque<Report<C>>,
@@ -49,6 +52,7 @@ impl<C> Views<C> {
             quorum: Votequorum::new(rules),
             view: View::default(),
             ring: 0,
+            is_transitional: false,
             holds: false,
             reports: VecDeque::new(),
             bytes: 0,
@@ -90,6 +94,7 @@ impl<C> Views<C> {
         attachments: Option<&BTreeMap<NodeId, Vec<u8>>>,
     ) {
         view.exclusive = self.quorum.is_exclusive(&view.members);
+        self.is_transitional = attachments.is_none();
         match attachments {
             None => {
                 self.holds |= self.quorum.may_need_device(&view.members);
@@ -157,6 +162,9 @@ impl<C> Views<C> {
 
     /// The same members, with the present verdict on their quorum.
     fn announce_again(&mut self) {
+        if self.is_transitional {
+            return;
+        }
         let members = self.view.members.clone();
         self.announce(View {
             id: self.view.id + 1,
@@ -188,7 +196,7 @@ impl<C> Views<C> {
 
     /// Lets everything pass once the verdict on the last view is certain.
     fn decide(&mut self) {
-        if self.holds && !self.quorum.is_undecided() {
+        if self.holds && !self.is_transitional && !self.quorum.is_undecided() {
             self.holds = false;
             self.view.quorate = self.quorum.is_quorate();
             self.view.sole = self.quorum.is_sole(&self.view.members);

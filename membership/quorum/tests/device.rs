@@ -333,4 +333,12 @@ fn a_view_is_held_back_until_the_device_has_decided() {
     assert_eq!(seen(&mut views), []);
     views.install(NOW, view(5120, &[1, 2]), Some(&said(&views, &[1, 2])));
     assert_eq!(seen(&mut views), [(4096, true), (5120, true)]);
+
+    // What the device says about the old ring is no verdict on those that are left of it.
+    views.install(NOW, view(6144, &[1]), Some(&said(&views, &[1])));
+    views.install(NOW, view(7167, &[1]), None);
+    views.control(NodeId(1), Control::Device { ring: 6144, vote: true });
+    views.control(NodeId(1), Control::Device { ring: 6144, vote: false });
+    views.install(NOW, view(7168, &[1, 2]), Some(&said(&views, &[1, 2])));
+    assert_eq!(seen(&mut views), [(6144, false), (7167, false), (7168, true)]);
 }
