@@ -6,7 +6,7 @@ use cib_xml::{Doc, Kind, NodeId, Style, digest};
 
 use crate::journal::{self, NOT_STORED};
 pub use crate::journal::{Change, Found, Tail};
-use crate::version::{Term, Version};
+use crate::version::{Standing, Term, Version};
 
 /// What is to be written.
 #[derive(Clone, Debug)]
@@ -54,9 +54,9 @@ pub enum DiskError {
 const TERM: &str = " quorate term ";
 
 /// A copy of `doc` in the form in which it is stored: without the status, which is rebuilt, and
-/// with `num_updates` 0. The term and the version of the last change in a quorate view go into a
-/// comment, which other programs that read the file ignore.
-pub fn snapshot(doc: &Doc, term: Term, committed: Version) -> Doc {
+/// with `num_updates` 0. Its standing goes into a comment, which other programs that read the file
+/// ignore.
+pub(crate) fn snapshot(doc: &Doc, standing: Standing) -> Doc {
     let mut out = Doc::new(doc.root().name());
     let root = out.root_id();
     for (name, value) in doc.root().attrs() {
@@ -65,22 +65,24 @@ pub fn snapshot(doc: &Doc, term: Term, committed: Version) -> Doc {
     for child in doc.root().all_children().filter(|c| c.name() != NOT_STORED) {
         out.append_copy(root, child);
     }
-    note_term(&mut out, term, committed);
+    note_standing(&mut out, standing);
     out
 }
 
-fn note_term(doc: &mut Doc, term: Term, committed: Version) {
+fn note_standing(doc: &mut Doc, standing: Standing) {
+    let Standing { term: Term { generation, view }, committed, reserved } = standing;
     let Version { admin_epoch, epoch, .. } = committed;
-    let text = format!("{TERM}{} {admin_epoch} {epoch} {} ", term.view, term.generation);
+    let reserved = if reserved == 0 { String::new() } else { format!("{reserved} ") };
+    let text = format!("{TERM}{view} {admin_epoch} {epoch} {generation} {reserved}");
     doc.append_comment(doc.root_id(), &text);
 }
 
-/// Removes the term, and the version of the last change in a quorate view, from a stored document
-/// and returns them. Whatever is missing is derived from the version of the document. Only the last
-/// such comment is meant: others came with a file that somebody has loaded, and the journal counts
-/// them.
-pub(crate) fn take_term(doc: &mut Doc) -> (Term, Version) {
-    let mut found = (Term::default(), Version { num_updates: 0, ..Version::of(doc) });
+/// Removes the standing from a stored document and returns it. Whatever is missing is derived from the
+/// version of the document. Only the last such comment is meant: others came with a file that somebody
+/// has loaded, and the journal counts them.
+pub(crate) fn take_standing(doc: &mut Doc) -> Standing {
+    let committed = Version { num_updates: 0, ..Version::of(doc) };
+    let mut found = Standing { term: Term::default(), committed, reserved: 0 };
     let comments = doc.root().all_children().filter(|c| c.kind() == Kind::Comment);
     let last: Option<NodeId> =
         comments.filter(|c| c.text().starts_with(TERM)).last().map(|c| c.id());
@@ -89,8 +91,9 @@ pub(crate) fn take_term(doc: &mut Doc) -> (Term, Version) {
         let numbers: Vec<u64> = said.filter_map(|n| n.parse().ok()).collect();
         // Earlier releases have no generations.
         if let [view, admin_epoch, epoch, ref rest @ ..] = numbers[..] {
-            let term = Term { generation: rest.first().copied().unwrap_or(0), view };
-            found = (term, Version { admin_epoch, epoch, num_updates: 0 });
+            let [generation, reserved] = [0, 1].map(|at| rest.get(at).copied().unwrap_or(0));
+            let committed = Version { admin_epoch, epoch, num_updates: 0 };
+            found = Standing { term: Term { generation, view }, committed, reserved };
         }
         doc.detach(id);
     }
@@ -171,10 +174,9 @@ pub fn recover(xml: &[u8], sig: &[u8], journal: &[u8]) -> Result<Recovered, Disk
     }
     let mut found = Found::Nothing;
     if !journal.is_empty() {
-        let (term, committed) = take_term(&mut doc);
+        let standing = take_standing(&mut doc);
         let (in_journal, last) = journal::replay(&mut doc, &digest, &other, journal);
-        let (term, committed) = last.map_or((term, committed), |last| (last.term, last.committed));
-        note_term(&mut doc, term, committed);
+        note_standing(&mut doc, last.map_or(standing, |last| last.standing));
         found = in_journal;
     }
     Ok(Recovered { stored: doc, digest, journal: found })

@@ -10,7 +10,7 @@
 use cib_xml::{Doc, Edit, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::version::{Term, Version};
+use crate::version::Standing;
 
 /// The section that is not stored.
 pub(crate) const NOT_STORED: &str = "status";
@@ -18,17 +18,16 @@ pub(crate) const NOT_STORED: &str = "status";
 /// One change, or the beginning of a term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The term of the CIB with this change.
-    pub(crate) term: Term,
-    /// The version of the last change in a quorate view.
-    pub(crate) committed: Version,
+    /// That of the CIB with this change.
+    #[serde(flatten)]
+    pub(crate) standing: Standing,
     /// The attributes of the root, and what has changed in the configuration.
     edits: Vec<Edit>,
 }
 
 impl Change {
     /// The change that has led to `doc`; `edits` are all but the root's attributes.
-    pub(crate) fn new(doc: &Doc, term: Term, committed: Version, edits: Vec<Edit>) -> Change {
+    pub(crate) fn new(doc: &Doc, standing: Standing, edits: Vec<Edit>) -> Change {
         let mut attributes = cib_xml::attributes(doc, doc.root_id());
         for (name, value) in &mut attributes {
             if name == "num_updates" {
@@ -36,8 +35,7 @@ impl Change {
             }
         }
         let root = Edit { at: Vec::new(), attributes: Some(attributes), children: None };
-        let committed = Version { num_updates: 0, ..committed };
-        Change { term, committed, edits: std::iter::once(root).chain(edits).collect() }
+        Change { standing, edits: std::iter::once(root).chain(edits).collect() }
     }
 
     /// About how many bytes it has in the file.

@@ -13,6 +13,10 @@
 //!   them since. This begins a new generation, which wins over whatever those nodes have done in
 //!   views of their own. Without fencing, nothing is ever known about a lost node, so writes do not
 //!   wait for that, and what was acknowledged may lose against the state of the other partition.
+//! * A generation may reach the disks of only some members, and would then win over a majority that
+//!   goes on without these. So it is first reserved on as many disks as an acknowledgement needs. A
+//!   majority that finds such a reservation begins a later generation, in the same way, before it
+//!   acknowledges anything.
 //! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here, except that
 //!   its status can be changed.
 //! * When a view begins, the members compare their states. If these differ, the same rule selects
@@ -50,13 +54,13 @@ use cib_xml::Doc;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-use self::disks::{Journal, Unsaved};
+use self::disks::{Generation, Journal, Unsaved};
 use crate::apply::{Applied, Context, apply};
 use crate::disk;
 use crate::error::{ErrorKind, StoreError};
 use crate::message::{Done, Lineage, Message, State, Write, WriteId};
 use crate::operation::{Operation, Who};
-use crate::version::{Term, Version};
+use crate::version::{Standing, Term, Version};
 
 /// Why the configuration is not changed in a partition that is [outnumbered](View::outnumbered).
 pub const OUTNUMBERED: &str = "Systole runs on too few nodes, and the others could go on without \
@@ -273,8 +277,10 @@ pub struct Store {
     view_term: Term,
     /// Nodes that a member has met since the CIB last recorded them as down.
     met: BTreeSet<NodeId>,
-    /// Where the others could have quorum as well: whether they are known to be down.
-    settled: bool,
+    /// The highest generation that any partition is known to have reserved.
+    reserved: u64,
+    /// How far this view has come with a generation of its own.
+    generation: Generation,
     /// The CIB no longer records them as down.
     said_unsettled: bool,
     view_committed: Version,
@@ -308,7 +314,7 @@ pub struct Store {
 impl Store {
     /// A replica that knows no other nodes yet; `setup.doc` counts as being on disk.
     pub fn new(mut setup: Setup) -> Store {
-        let (term, committed) = disk::take_term(&mut setup.doc);
+        let Standing { term, committed, reserved } = disk::take_standing(&mut setup.doc);
         let version = Version::of(&setup.doc);
         let mut store = Store {
             local: setup.local,
@@ -326,7 +332,8 @@ impl Store {
             term,
             view_term: term,
             met: BTreeSet::new(),
-            settled: false,
+            reserved,
+            generation: Generation::Inherited,
             said_unsettled: false,
             states_due: None,
             view_committed: committed,
@@ -433,7 +440,7 @@ impl Store {
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
         let outnumbered = view.quorate && view.outnumbered;
         self.view = View { quorate: view.quorate && !outnumbered, outnumbered, ..view };
-        (self.settled, self.said_unsettled) = (false, false);
+        (self.generation, self.said_unsettled) = (Generation::Inherited, false);
         self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
         self.phase = Phase::Comparing { states: BTreeMap::new() };
         let pending = std::mem::take(&mut self.pending);
@@ -473,8 +480,10 @@ impl Store {
                     self.written_by(sender);
                 }
                 self.on_read_by(sender);
+                self.settle();
                 self.acknowledge();
             }
+            Message::Reserved { generation } => self.reserved = self.reserved.max(generation),
         }
     }
 
@@ -664,9 +673,7 @@ impl Store {
             self.persist_soon();
         }
         self.told_down(&told_down);
-        if !self.settled {
-            self.settle();
-        }
+        self.settle();
     }
 
     fn remember_lineage(&mut self) {

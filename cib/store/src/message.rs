@@ -162,6 +162,11 @@ pub enum Message {
         /// What follows the part before it.
         xml: String,
     },
+    /// Precedes [`Message::State`] if the sender knows of a reserved generation that its CIB does not have.
+    Reserved {
+        /// The generation.
+        generation: u64,
+    },
 }
 
 /// The bytes are not a valid message.
@@ -170,6 +175,9 @@ pub enum Message {
 pub struct BadMessage(String);
 
 impl Message {
+    /// The first version of the protocol between nodes with [`Message::Reserved`].
+    pub const RESERVED_SINCE: u8 = 11;
+
     /// The message as bytes.
     ///
     /// # Panics

@@ -12,7 +12,10 @@ use crate::Message;
 impl Message {
     /// The first version of the protocol with this kind of message, including what is in it.
     fn since(&self) -> u8 {
-        10
+        match self {
+            Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
+            _ => 10,
+        }
     }
 
     /// Whether plans, and replies to tools, have to wait until the node has heard its own message.

@@ -18,6 +18,9 @@ const HEARD_MAX: usize = 1 << 30;
 
 impl Store {
     pub(super) fn tell_state(&mut self) {
+        if self.has_reservation() {
+            self.emit(Effect::Broadcast(Message::Reserved { generation: self.reserved }));
+        }
         let state = State {
             view: self.view.id,
             version: self.version,
@@ -244,9 +247,6 @@ impl Store {
             }
             false => (self.view_term, self.view_committed),
         };
-        if self.view.quorate && self.view.exclusive && self.names_generations() {
-            self.term.name_generation();
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::disk::{self, Change, Save};
 use crate::operation::{Operation, Target};
-use crate::version::{Term, Version};
+use crate::version::{Standing, Term, Version};
 
 /// What the disk does not have yet.
 #[derive(Debug, Default)]
@@ -57,9 +57,6 @@ pub(super) struct Journal {
     size: usize,
 }
 
-/// The version of the protocol from which on members can name generations after views.
-const NAMED_GENERATIONS: u8 = 11;
-
 impl Journal {
     /// When `cib.xml` has to be written.
     fn due(&self) -> Instant {
@@ -70,35 +67,76 @@ impl Journal {
     }
 }
 
+/// How far a view has come with a generation of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Generation {
+    /// It has that of the state that has won.
+    Inherited,
+    /// The reservation is being written.
+    Reserved,
+    Begun,
+}
+
 impl Store {
     /// Begins a new generation as soon as all nodes that could have quorum without this partition
-    /// are known to be down. All members do this at the same point of the order, because they learn
-    /// it from the CIB.
+    /// are known to be down, or if a majority may be a generation behind. All members do this at the
+    /// same point of the order, because they learn it from the CIB and from each other's messages.
     pub(super) fn settle(&mut self) {
-        let alone = self.view.quorate && !self.view.exclusive;
-        if !alone || self.settled || !self.is_synced() || !self.rivals().is_empty() {
+        if !self.view.quorate || !self.is_synced() {
             return;
         }
-        self.settled = true;
-        let absent = self.votes.iter().filter(|(node, _)| !self.view.members.contains(node));
-        let absent: u64 = absent.map(|(_, votes)| u64::from(*votes)).sum();
-        if !self.names_generations() {
-            self.term.count_generation();
-        } else if 2 * absent < self.expected_votes.into() {
-            self.term.name_generation();
-        } else {
-            self.term.skip_generations();
+        if self.generation == Generation::Inherited && self.needs_generation() {
+            let last = if self.has_reservation() { self.reserved } else { self.term.generation };
+            if self.view.members.len() == 1 || self.view.version < Message::RESERVED_SINCE {
+                return self.begin_generation(last.saturating_add(1));
+            }
+            (self.generation, self.reserved) = (Generation::Reserved, last.saturating_add(1));
+            // So that the members write it, and their reports tell when they have.
+            self.term.view = self.term.view.saturating_add(1);
+            self.persist();
         }
+        if self.generation == Generation::Reserved {
+            let has = |node: &&NodeId| self.durable.get(node).is_some_and(|d| d.0 == self.term);
+            if self.votes_of(self.view.members.iter().filter(has)) >= self.votes_to_keep() {
+                self.begin_generation(self.reserved);
+            }
+        }
+    }
+
+    fn needs_generation(&self) -> bool {
+        if self.view.exclusive { self.has_reservation() } else { self.rivals().is_empty() }
+    }
+
+    fn begin_generation(&mut self, generation: u64) {
+        (self.generation, self.term.generation) = (Generation::Begun, generation);
         self.persist();
     }
 
-    /// Whether generations are named after views. With the votes of an arbiter, several nodes that are no
-    /// majority may begin one, and lose their power before it is on all their disks. If it were counted, the
-    /// majority that follows could be a generation behind, and lose what it has acknowledged.
-    pub(super) fn names_generations(&self) -> bool {
-        let all: u64 = self.votes.values().copied().map(u64::from).sum();
-        let has_arbiter = u64::from(self.expected_votes) > all;
-        has_arbiter && self.votes.len() > 2 && self.view.version >= NAMED_GENERATIONS
+    /// Whether a later generation has been reserved, and all members can know that.
+    pub(super) fn has_reservation(&self) -> bool {
+        self.reserved > self.term.generation && self.view.version >= Message::RESERVED_SINCE
+    }
+
+    fn standing(&self) -> Standing {
+        Standing {
+            term: self.term,
+            committed: Version { num_updates: 0, ..self.committed },
+            reserved: if self.reserved > self.term.generation { self.reserved } else { 0 },
+        }
+    }
+
+    fn votes_of<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> u64 {
+        nodes.filter_map(|node| self.votes.get(node)).map(|votes| u64::from(*votes)).sum()
+    }
+
+    /// Another partition may have quorum with the votes of those that keep no CIB, so these count.
+    fn majority(&self) -> u64 {
+        self.votes_of(self.votes.keys()).max(self.expected_votes.into()) / 2 + 1
+    }
+
+    /// The votes of those on whose disks a partition that may act keeps something: a majority, or all members.
+    fn votes_to_keep(&self) -> u64 {
+        self.majority().min(self.votes_of(self.view.members.iter()).max(1))
     }
 
     /// Configured nodes with votes that are neither members nor known to be down. A node counts as
@@ -139,6 +177,7 @@ impl Store {
     /// the next one that has it.
     pub(super) fn note_unsaved(&mut self, edits: Option<Vec<Edit>>, stored: bool) {
         self.unsaved.count += u32::from(stored);
+        let standing = self.standing();
         let Some(changes) = &mut self.unsaved.changes else { return };
         let Some(edits) = edits else {
             self.unsaved.changes = None;
@@ -147,7 +186,7 @@ impl Store {
         if !stored && edits.is_empty() {
             return;
         }
-        let change = Change::new(&self.doc, self.term, self.committed, edits);
+        let change = Change::new(&self.doc, standing, edits);
         self.unsaved.size += change.size();
         changes.push(change);
         if self.unsaved.size > JOURNAL_MAX {
@@ -193,7 +232,7 @@ impl Store {
             Some(changes) => Save::Changes(self.with_term(changes)),
             None => {
                 self.journal = None;
-                let snapshot = disk::snapshot(&self.doc, self.term, self.committed);
+                let snapshot = disk::snapshot(&self.doc, self.standing());
                 Save::Whole(Arc::new(snapshot))
             }
         };
@@ -211,10 +250,9 @@ impl Store {
 
     /// The changes for the journal, the last of which tells the present term.
     fn with_term(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
-        let is_now =
-            |last: &Change| last.term == self.term && last.committed.same_config(self.committed);
-        if !changes.last().is_some_and(is_now) {
-            changes.push(Change::new(&self.doc, self.term, self.committed, Vec::new()));
+        let standing = self.standing();
+        if changes.last().is_none_or(|last| last.standing != standing) {
+            changes.push(Change::new(&self.doc, standing, Vec::new()));
         }
         let journal =
             self.journal.get_or_insert(Journal { began: self.now, last: self.now, size: 0 });
@@ -281,17 +319,11 @@ impl Store {
     /// without them. Versions can only be compared within a term: the same version in another term
     /// may refer to another state.
     pub(super) fn acknowledge(&mut self) {
-        if !self.is_synced() {
+        if !self.is_synced() || self.generation == Generation::Reserved {
             return;
         }
-        let votes_of = |nodes: &mut dyn Iterator<Item = &NodeId>| {
-            let votes = nodes.filter_map(|node| self.votes.get(node));
-            votes.fold(0u64, |sum, votes| sum + u64::from(*votes))
-        };
-        // Another partition may have quorum with the votes of those that keep no CIB.
-        let majority = votes_of(&mut self.votes.keys()).max(self.expected_votes.into()) / 2 + 1;
-        let all = votes_of(&mut self.view.members.iter()).max(1);
-        let sole = self.view.exclusive || self.settled;
+        let (majority, fewer) = (self.majority(), self.votes_to_keep());
+        let sole = self.view.exclusive || self.generation == Generation::Begun;
         let asked_at = self.applying.last().map(|a| a.write.now_seconds);
         let waits = self.view.quorate && !sole && asked_at.is_some_and(|at| self.is_fencing(at));
         let (quorate, term) = (self.view.quorate && !waits, self.term);
@@ -304,9 +336,9 @@ impl Store {
                 let known = durable.get(n).filter(|(of, _)| *of == term);
                 known.is_some_and(|(_, v)| v.config() >= a.version.config())
             };
-            let needed = if quorate || a.write.force { majority.min(all) } else { majority };
+            let needed = if quorate || a.write.force { fewer } else { majority };
             let enough =
-                votes_of(&mut members.iter().filter(has)) >= needed || mutant(Mutant::NoDisk);
+                self.votes_of(members.iter().filter(has)) >= needed || mutant(Mutant::NoDisk);
             if enough {
                 answered.push(a.request);
             }
