@@ -119,9 +119,9 @@ pub struct View {
     /// it has the votes of nodes that only vote, or of a quorum device that are given up in time.
     #[serde(default)]
     pub sole: bool,
-    /// Whether this partition depends on the votes of hosts without a daemon, while a majority could go on
-    /// without knowing what it has done. It can run resources, but must not acknowledge changes. Only on top of
-    /// Corosync.
+    /// Whether the votes of hosts without a daemon count here, and the absent nodes are a majority. These may
+    /// have gone on without this partition, or do so later: it can run resources, but must not acknowledge
+    /// changes. Only on top of Corosync.
     #[serde(default)]
     pub outnumbered: bool,
     /// The transitional members: those that moved to this view together with the local node from

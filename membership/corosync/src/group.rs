@@ -6,6 +6,10 @@
 //! last of these messages is delivered: at the same place of the order on all members. Payloads that
 //! are delivered in between are ignored by all members, and their senders send them again.
 //!
+//! When a ring breaks, each part gets different last messages, and Corosync reports the change only after
+//! them. So a payload is held back until a majority has confirmed it, or all members if it is safe. What is
+//! still held when the next view begins is delivered in a transitional view.
+//!
 //! A process never joins the group twice. Hence the ring and the members identify a change, and a
 //! state that belongs to an earlier one cannot be taken for a newer.
 //!
@@ -25,7 +29,7 @@ use serde::{Deserialize, Serialize};
 const PART: usize = 256 << 10;
 /// A member sends no more while this many bytes of it are under way.
 const UNDER_WAY_MAX: usize = 4 << 20;
-/// Nor while this many are held back here, because a member has not confirmed a safe message.
+/// Nor while this many are held back here, because members have not confirmed them.
 const HELD_MAX: usize = 16 << 20;
 /// How often each member shows that it is alive.
 const BEAT: Duration = Duration::from_secs(1);
@@ -33,11 +37,11 @@ const BEAT: Duration = Duration::from_secs(1);
 /// process hangs. Corosync itself notices only whether the process and its host are alive. Time alone says
 /// nothing, as Corosync delivers nothing while it forms a ring.
 const BEATS_MISSED_MAX: u32 = 5;
-/// The views in one of Corosync's rings get numbers below those of the next ring, unless there are
-/// hundreds. The store relies on that where a term did not get to all disks.
-const RING_STEP: u64 = 256;
-/// The first version of the protocol that leaves such room, and that begins a view after each reload.
-const VIEWS_VERSION: u8 = 11;
+/// What the number of Corosync's ring is multiplied by for its first view. That leaves room for further views in
+/// it, below those of the next ring: the store relies on that where a term has not reached all disks.
+const VIEWS_PER_RING: u64 = 256;
+/// The last version of the protocol that leaves no such room, and in which only safe payloads are confirmed.
+const OLD_VERSION: u8 = 10;
 
 /// A member of the group: one run of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -129,7 +133,7 @@ enum Message {
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    /// The sender has received this many safe payloads in the view.
+    /// The sender has received this many of the payloads that are confirmed in the view.
     Received { view: u64, count: u64 },
     /// The sender is alive.
     Beat,
@@ -172,7 +176,7 @@ struct Change {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct State {
-    /// The number of its last view.
+    /// The number of its last view, or of the transitional one that will follow it.
     last: u64,
     versions: Versions,
     /// Its verdict on quorum in this ring, if it has one yet.
@@ -185,8 +189,9 @@ struct State {
 /// A payload that is held back.
 struct Held {
     delivered: Delivered,
-    /// The number that a safe one has in this view.
-    safe: Option<u64>,
+    /// Its number in this view, if it has to be confirmed.
+    number: Option<u64>,
+    safe: bool,
 }
 
 /// The local member of the group.
@@ -215,9 +220,11 @@ pub struct Group {
     own_verdict: Option<(Ring, bool)>,
     held: VecDeque<Held>,
     held_bytes: usize,
-    /// Safe payloads in this view, and how many of them each member has received.
-    safe: u64,
+    /// Payloads to be confirmed in this view, and how many of them each member has received.
+    count: u64,
     received: BTreeMap<Process, u64>,
+    /// A confirmation is under way. The next one waits for it, and so covers more.
+    is_confirming: bool,
     /// The beginnings of payloads.
     parts: BTreeMap<Process, Vec<u8>>,
     /// Payloads to be sent, and whether they are safe; and those that were sent and not yet delivered.
@@ -254,7 +261,8 @@ impl Group {
             own_verdict: None,
             held: VecDeque::new(),
             held_bytes: 0,
-            safe: 0,
+            count: 0,
+            is_confirming: false,
             received: BTreeMap::new(),
             parts: BTreeMap::new(),
             outbox: VecDeque::new(),
@@ -353,10 +361,7 @@ impl Group {
 
     /// The next view has to be agreed on, possibly instead of one that was not.
     fn changed(&mut self) {
-        if !self.forming {
-            self.end_view();
-            self.forming = true;
-        }
+        self.forming = true;
         self.met.extend(self.now.members.iter().map(|process| process.node));
         self.parts.clear();
         while let Some(payload) = self.under_way.pop_back() {
@@ -369,7 +374,7 @@ impl Group {
         if self.now.members.contains(&self.me) {
             let quorate = self.own_verdict.filter(|(ring, _)| *ring == self.now.ring);
             let state = State {
-                last: self.view.id,
+                last: self.view.id + u64::from(!self.held.is_empty()),
                 versions: self.versions,
                 quorate: quorate.map(|(_, quorate)| quorate),
                 waits: self.is_new && self.are_too_few(),
@@ -385,12 +390,13 @@ impl Group {
         }
         let members = nodes(&self.transitional);
         let exclusive = self.votes.is_exclusive(&members);
+        let is_whole = members == self.view.members;
         self.announce(View {
             id: self.view.id + 1,
-            quorate: self.view.quorate && exclusive,
+            quorate: self.view.quorate && (exclusive || is_whole || self.rules.two_node),
             exclusive,
-            sole: exclusive,
-            outnumbered: false,
+            sole: exclusive || (is_whole && self.view.sole),
+            outnumbered: self.view.outnumbered,
             transitional_members: members.clone(),
             members,
             met: Vec::new(),
@@ -438,10 +444,12 @@ impl Group {
                 }
             }
             Message::Received { view, count } => {
+                self.is_confirming &= from != self.me;
                 if view == self.view.id && !self.forming {
                     self.received.insert(from, count);
                     self.release();
                 }
+                self.confirm();
             }
             Message::Beat if from == self.me => {
                 self.beat_at = Some(now + BEAT);
@@ -449,13 +457,7 @@ impl Group {
             }
             Message::Beat => {}
             Message::Exclude(process) => self.exclude(from, process),
-            Message::Reloaded => {
-                self.effects.push_back(Effect::Configure);
-                // With other votes, the same members may have another standing.
-                if !self.forming && self.view.version >= VIEWS_VERSION {
-                    self.changed();
-                }
-            }
+            Message::Reloaded => self.effects.push_back(Effect::Configure),
             // The sender repeats it in the next view, if that is necessary.
             Message::GoOn if self.forming => {}
             Message::GoOn => {
@@ -515,6 +517,7 @@ impl Group {
         }
         let members = nodes(members);
         let Some(version) = self.common_version() else { return };
+        self.end_view();
         let last = self.states.values().map(|state| state.last).max().unwrap_or_default();
         let transitional = std::mem::replace(&mut self.transitional, self.now.members.clone());
         self.waits = self.states.values().all(|state| state.waits);
@@ -527,12 +530,12 @@ impl Group {
                  changed until it has been started on a majority"
             );
         }
-        let step = if version >= VIEWS_VERSION { RING_STEP } else { 1 };
+        let step = if version > OLD_VERSION { VIEWS_PER_RING } else { 1 };
         let first = self.now.ring.seq.saturating_mul(step);
         let met = std::mem::take(&mut self.met).into_iter();
         let met = met.filter(|node| !members.contains(node)).collect();
         self.forming = false;
-        self.safe = 0;
+        self.count = 0;
         self.received.clear();
         self.announce(View {
             id: first.max(last + 1),
@@ -563,15 +566,9 @@ impl Group {
     /// See [`View::outnumbered`]. If a minority has quorum by its own votes, the operator has asked for that.
     fn are_outnumbered(&self, members: &[NodeId]) -> bool {
         let Rules { votes, votes_only, .. } = &self.rules;
-        let is_absent = |node: &NodeId| !members.contains(node) && !votes_only.contains(node);
-        // The last write may get to the disk of only one member.
-        let can_go_on_without = |one: &NodeId| {
-            let others: Vec<NodeId> = votes.keys().copied().filter(|node| node != one).collect();
-            self.votes.is_exclusive(&others)
-        };
-        self.hosts.iter().any(is_absent)
-            && !self.votes.is_exclusive(members)
-            && members.iter().any(can_go_on_without)
+        let is_absent = |node: &&NodeId| !members.contains(node) && !votes_only.contains(node);
+        let absent: Vec<NodeId> = votes.keys().filter(is_absent).copied().collect();
+        self.hosts.iter().any(|host| absent.contains(host)) && self.votes.is_exclusive(&absent)
     }
 
     /// Ends the wait of all members, if the operator has ended it here.
@@ -643,34 +640,37 @@ impl Group {
 
     /// A payload at its place in the order.
     fn accept(&mut self, delivered: Delivered, safe: bool) {
-        if self.held.is_empty() && !safe {
-            self.effects.push_back(Effect::Deliver(delivered));
-            return;
-        }
+        let is_confirmed = safe || self.view.version > OLD_VERSION;
+        self.count += u64::from(is_confirmed);
         self.held_bytes += delivered.bytes.len();
-        self.safe += u64::from(safe);
-        self.held.push_back(Held { delivered, safe: safe.then_some(self.safe) });
-        if safe {
-            self.confirm();
-        }
+        self.held.push_back(Held { delivered, number: is_confirmed.then_some(self.count), safe });
+        self.release();
+        self.confirm();
     }
 
-    /// Tells the others which safe payloads have arrived here.
+    /// Tells the others which payloads have arrived here.
     fn confirm(&mut self) {
-        if !self.held.is_empty() {
-            self.send(&Message::Received { view: self.view.id, count: self.safe });
+        let is_news = self.received.get(&self.me).is_none_or(|told| *told < self.count);
+        if is_news && !self.held.is_empty() && !self.is_confirming && !self.forming {
+            self.is_confirming = true;
+            self.send(&Message::Received { view: self.view.id, count: self.count });
         }
     }
 
     /// Delivers what no longer has to wait for confirmations.
     fn release(&mut self) {
-        let confirmed = self.now.members.iter().map(|process| self.received.get(process));
-        let confirmed = confirmed.map(|count| count.copied().unwrap_or(0)).min().unwrap_or(0);
-        while self.held.front().is_some_and(|held| held.safe.is_none_or(|n| n <= confirmed)) {
+        while self.held.front().is_some_and(|held| self.may_deliver(held)) {
             let Some(held) = self.held.pop_front() else { return };
             self.held_bytes -= held.delivered.bytes.len();
             self.effects.push_back(Effect::Deliver(held.delivered));
         }
+    }
+
+    fn may_deliver(&self, held: &Held) -> bool {
+        let Some(number) = held.number else { return true };
+        let have = self.received.iter().filter(|(_, count)| **count >= number);
+        let have: Vec<NodeId> = have.map(|(process, _)| process.node).collect();
+        have.len() == self.now.members.len() || (!held.safe && self.votes.is_exclusive(&have))
     }
 
     /// Adds a part to the payload that it belongs to.

@@ -319,8 +319,7 @@ fn members_that_stay_together_are_told_the_same() {
                 }
                 2..=12 => world.submit(process, Guarantee::Agreed),
                 13..=15 => world.submit(process, Guarantee::Safe),
-                16 if world.random.chance(500) => world.report(process, Input::Unblocked),
-                16 => world.report(process, Input::Reloaded),
+                16 => world.report(process, Input::Unblocked),
                 17..=50 => world.order(process),
                 _ => world.step(process),
             }
@@ -526,7 +525,7 @@ fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> V
 }
 
 #[test]
-fn daemons_are_outnumbered_if_a_majority_could_go_on_without_knowing_what_they_did() {
+fn daemons_are_outnumbered_if_a_majority_could_go_on_without_them() {
     let outnumbered = |rules: &Rules, nodes: &[u32], hosts: &[u32]| {
         views(rules, nodes, hosts, Some(Input::Unblocked)).last().unwrap().outnumbered
     };
@@ -538,28 +537,10 @@ fn daemons_are_outnumbered_if_a_majority_could_go_on_without_knowing_what_they_d
     assert!(outnumbered(&of(3), &[1], &[1, 2]));
     assert!(!outnumbered(&of(3), &[1, 2], &[1, 2, 3]), "they are a majority");
     assert!(!outnumbered(&of(3), &[1], &[1]), "an operator has lowered the expected votes");
-    assert!(outnumbered(&of(4), &[1, 2], &[1, 2, 3, 4]));
+    assert!(!outnumbered(&of(4), &[1, 2], &[1, 2, 3, 4]), "every majority has one of them");
     assert!(!outnumbered(&Rules { two_node: true, ..of(2) }, &[1], &[1, 2]), "the other one waits");
     let with_voter = Rules { votes_only: [NodeId(3)].into(), ..of(3) };
     assert!(!outnumbered(&with_voter, &[1], &[1, 2, 3]), "the other one waits");
-}
-
-#[test]
-fn daemons_are_no_longer_outnumbered_once_the_other_hosts_only_vote() {
-    let mut world = World::new(6);
-    world.settle();
-    world.stop(&[3, 4, 5]);
-    let outnumbered = |world: &World| -> Vec<bool> {
-        world.members.values().map(|member| member.group.view().outnumbered).collect()
-    };
-    assert_eq!(outnumbered(&world), [true; 2]);
-    for (process, member) in &mut world.members {
-        let votes_only = [3, 4, 5].map(NodeId).into();
-        member.group.configure(Rules { votes_only, ..rules(process.node) });
-        member.reports.push_back(Input::Reloaded);
-    }
-    world.settle();
-    assert_eq!(outnumbered(&world), [false; 2]);
 }
 
 #[test]

@@ -9,7 +9,6 @@ use membership_corosync::group::{Effect, Group, Input, Process, Ring};
 use membership_cpg::{self as cpg, ClientId, Name};
 use membership_quorum::Rules;
 
-use super::host::Daemon;
 use super::resources::PLAYED;
 use super::{Scenario, World, votes};
 
@@ -32,7 +31,7 @@ pub(crate) struct Member {
     pub(super) group: Group,
     client: ClientId,
     /// What the daemon has yet to read.
-    reports: VecDeque<Report>,
+    reports: VecDeque<Input>,
     seen: Seen,
 }
 
@@ -42,18 +41,7 @@ struct Seen {
     processes: BTreeSet<Process>,
     ring: u64,
     hosts: Vec<NodeId>,
-    transitional: Option<Transitional>,
 }
-
-enum Report {
-    Input(Input),
-    /// Only for the checks: Corosync tells programs of a change after the last messages of the old ring, and
-    /// only hosts that proceed together have the same ones of these.
-    Transitional(Transitional),
-}
-
-/// The number and the members of a transitional membership.
-type Transitional = (u64, Vec<NodeId>);
 
 /// A number for each view, by which the checks know it. The daemons' own ones begin anew when all of them are
 /// restarted, and other partitions have the same.
@@ -68,7 +56,7 @@ impl ViewNumbers {
     }
 }
 
-/// Corosync numbers its rings without the gaps that ours leaves for views.
+/// Corosync numbers its rings in steps of four, and ours in steps of 1024.
 fn ring_of(node: NodeId, seq: u64) -> Ring {
     Ring { node: node.0, seq: seq / 256 }
 }
@@ -147,21 +135,12 @@ impl World {
     /// Queues an input for a host's daemon.
     pub(super) fn tell_member(&mut self, id: NodeId, input: Input) {
         if let Some(member) = self.member(id) {
-            member.reports.push_back(Report::Input(input));
-        }
-    }
-
-    /// Corosync has installed a membership, and has counted its votes.
-    pub(super) fn report_view(&mut self, id: NodeId, view: View, transitional: bool) {
-        if !transitional {
-            self.report_quorum(id);
-        } else if let Some(member) = self.member(id) {
-            member.reports.push_back(Report::Transitional((view.id, view.members)));
+            member.reports.push_back(input);
         }
     }
 
     /// Tells a daemon the verdict on the last ring.
-    fn report_quorum(&mut self, id: NodeId) {
+    pub(super) fn report_quorum(&mut self, id: NodeId) {
         let Some(ring) = &self.hosts[&id].ring else { return };
         let (last, quorate) = (ring.programs.at.ring, ring.views.view().quorate);
         self.tell_member(id, Input::Quorum { ring: ring_of(last.rep, last.seq), quorate });
@@ -195,34 +174,15 @@ impl World {
             self.member_effect(id, effect);
             return true;
         }
-        let input = match member.reports.pop_front() {
-            Some(Report::Input(input)) => input,
-            Some(Report::Transitional(transitional)) => {
-                member.seen.transitional = Some(transitional);
-                self.renumber(id);
-                return true;
-            }
-            None => return false,
-        };
+        let Some(input) = member.reports.pop_front() else { return false };
         let seen = &mut member.seen;
         match &input {
             Input::Members { members, .. } => seen.processes.clone_from(members),
-            Input::Ring(ring, hosts) => {
-                (seen.ring, seen.hosts, seen.transitional) = (ring.seq, hosts.clone(), None);
-            }
+            Input::Ring(ring, hosts) => (seen.ring, seen.hosts) = (ring.seq, hosts.clone()),
             _ => {}
         }
         member.group.handle(now, input);
         true
-    }
-
-    /// For the checks, what is delivered from now on belongs to another view, which proves nothing.
-    fn renumber(&mut self, id: NodeId) {
-        let daemon = self.hosts.get_mut(&id).and_then(|host| host.daemon.as_mut());
-        if let Some(Daemon { member: Some(member), delivering, .. }) = daemon {
-            delivering.id = self.view_numbers.of(member, member.group.view());
-            delivering.quorate = false;
-        }
     }
 
     fn member_effect(&mut self, id: NodeId, effect: Effect) {
@@ -235,7 +195,11 @@ impl World {
                 self.tell_programs(id);
             }
             Effect::View(view) => {
-                self.checker.votes(&View { members: member.seen.hosts.clone(), ..view.clone() });
+                // A transitional view has the verdict on the ring before.
+                if view.id == member.group.view().id {
+                    self.checker
+                        .votes(&View { members: member.seen.hosts.clone(), ..view.clone() });
+                }
                 let number = self.view_numbers.of(member, &view);
                 self.install(id, number, view, false);
             }

@@ -237,9 +237,10 @@ impl World {
             device.handle(now, client::Input::Quorate(view.quorate));
         }
         self.checker.votes(&view);
-        match self.on_corosync {
-            true => self.report_view(id, view, transitional),
-            false => self.install(id, view.id, view, transitional),
+        if !self.on_corosync {
+            self.install(id, view.id, view, transitional);
+        } else if !transitional {
+            self.report_quorum(id);
         }
     }
 
