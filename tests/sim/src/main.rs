@@ -1,7 +1,7 @@
 //! Runs seeds of the simulator: `tests-sim [--nodes N,…] [--seeds COUNT] [--from SEED] [--chaos
 //! SECONDS] [--script NAME] [--trace]`. Without `--from` the seeds are new; they are printed. A
 //! failing run is shortened and printed as text, which `--replay FILE` runs again while printing
-//! the events. Without `--nodes` each seed is run on 2, 3 and 5 nodes, and one in four also on
+//! the events. Without `--nodes` each seed is run on 2, 3 and 5 nodes, and about one in three also on
 //! another number up to 9.
 //!
 //! `--mutant NAME` enables a deliberate defect and runs until a checker detects it, at most 300
@@ -182,7 +182,10 @@ fn scenarios(options: &Options) -> Vec<Job> {
         false => options.nodes.clone(),
         true => {
             let also = SIZES[1][(seed / 4 % SIZES[1].len() as u64) as usize];
-            SIZES[0].iter().copied().chain(seed.is_multiple_of(4).then_some(also)).collect()
+            // With these seeds four nodes have a witness, and halves that can go on.
+            let also =
+                if seed % 16 == 2 { Some(4) } else { seed.is_multiple_of(4).then_some(also) };
+            SIZES[0].iter().copied().chain(also).collect()
         }
     };
     let all =
