@@ -18,7 +18,7 @@ pub(crate) const NOT_STORED: &str = "status";
 /// One change, or the beginning of a term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// That of the CIB with this change.
+    /// The standing of the CIB after this change.
     #[serde(flatten)]
     pub(crate) standing: Standing,
     /// The attributes of the root, and what has changed in the configuration.

@@ -14,9 +14,9 @@
 //!   views of their own. Without fencing, nothing is ever known about a lost node, so writes do not
 //!   wait for that, and what was acknowledged may lose against the state of the other partition.
 //! * A generation may reach the disks of only some members, and would then win over a majority that
-//!   goes on without these. So it is first reserved on as many disks as an acknowledgement needs. A
-//!   majority that finds such a reservation begins a later generation, in the same way, before it
-//!   acknowledges anything.
+//!   goes on without these. So a partition with more than one member first reserves it, on as many
+//!   disks as an acknowledgement needs. A majority that finds such a reservation begins a later
+//!   generation, in the same way, before it acknowledges anything.
 //! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here, except that
 //!   its status can be changed.
 //! * When a view begins, the members compare their states. If these differ, the same rule selects

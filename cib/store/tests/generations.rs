@@ -76,7 +76,8 @@ impl Run<'_> {
                                 disk::Save::Whole(doc) => *kept = files(&doc),
                                 disk::Save::Changes(all) => kept.1.extend(kept.2.append(&all)),
                             }
-                            let found = disk::recover(&kept.0.xml, &kept.0.sig, &kept.1).unwrap();
+                            let found = disk::recover(&kept.0.xml, &kept.0.sig, &kept.1)
+                                .expect("it was stored");
                             self.site.disks.insert(*n, found.cib());
                             store.handle(Instant(0), Input::Persisted { version });
                         }
@@ -97,7 +98,7 @@ impl Run<'_> {
         let target = Target::Section(section.to_owned());
         let op = Operation::Modify { target, xml, allow_create: true, score: false };
         let who = Who { user: "root".into(), internal: section == "status", ..Who::default() };
-        let (store, _) = self.stores.values_mut().next().unwrap();
+        let (store, _) = self.stores.values_mut().next().expect("there are members");
         store.handle(Instant(0), Input::Request { id, who, op, force: false, now_seconds: 0 });
         self.settle();
         self.acknowledged.contains(&id)

@@ -7,8 +7,8 @@
 //! are delivered in between are ignored by all members, and their senders send them again.
 //!
 //! When a ring breaks, each part gets different last messages, and Corosync reports the change only after
-//! them. So a payload is held back until a majority has confirmed it, or all members if it is safe. What is
-//! still held when the next view begins is delivered in a transitional view.
+//! them. So a payload is held back until a majority or all members have confirmed it, a safe one until all
+//! have. What is still held when the next view begins is delivered in a transitional view.
 //!
 //! A process never joins the group twice. Hence the ring and the members identify a change, and a
 //! state that belongs to an earlier one cannot be taken for a newer.
@@ -40,8 +40,10 @@ const BEATS_MISSED_MAX: u32 = 5;
 /// What the number of Corosync's ring is multiplied by for its first view. That leaves room for further views in
 /// it, below those of the next ring: the store relies on that where a term has not reached all disks.
 const VIEWS_PER_RING: u64 = 256;
-/// The last version of the protocol that leaves no such room, and in which only safe payloads are confirmed.
-const OLD_VERSION: u8 = 10;
+/// The first version of the protocol that leaves such room.
+const VIEWS_PER_RING_SINCE: u8 = 11;
+/// The first one in which all payloads are confirmed, and not only safe ones.
+const CONFIRMS_ALL_SINCE: u8 = 11;
 
 /// A member of the group: one run of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -221,7 +223,7 @@ pub struct Group {
     held: VecDeque<Held>,
     held_bytes: usize,
     /// Payloads to be confirmed in this view, and how many of them each member has received.
-    count: u64,
+    numbered: u64,
     received: BTreeMap<Process, u64>,
     /// A confirmation is under way. The next one waits for it, and so covers more.
     is_confirming: bool,
@@ -261,7 +263,7 @@ impl Group {
             own_verdict: None,
             held: VecDeque::new(),
             held_bytes: 0,
-            count: 0,
+            numbered: 0,
             is_confirming: false,
             received: BTreeMap::new(),
             parts: BTreeMap::new(),
@@ -290,7 +292,7 @@ impl Group {
         self.waits
     }
 
-    /// Bytes that were submitted and not yet delivered here.
+    /// Bytes that were submitted, and that Corosync has not ordered yet.
     pub fn backlog(&self) -> usize {
         self.outbox_bytes + self.under_way_bytes
     }
@@ -383,20 +385,22 @@ impl Group {
         }
     }
 
-    /// Delivers what is still held back to those that have received the same.
-    fn end_view(&mut self) {
+    /// Delivers what is still held back, to those that have received the same and go on to `next` together.
+    fn end_view(&mut self, next: &View) {
         if self.held.is_empty() {
             return;
         }
-        let members = nodes(&self.transitional);
+        let members = next.transitional_members.clone();
         let exclusive = self.votes.is_exclusive(&members);
-        let is_whole = members == self.view.members;
+        // Corosync gives no verdict on them, unless they are all members of one of the two views.
+        let judged = [next, &self.view].into_iter().find(|view| view.members == members);
+        let quorate = judged.map_or(exclusive || self.rules.two_node, |view| view.quorate);
         self.announce(View {
             id: self.view.id + 1,
-            quorate: self.view.quorate && (exclusive || is_whole || self.rules.two_node),
+            quorate: self.view.quorate && quorate,
             exclusive,
-            sole: exclusive || (is_whole && self.view.sole),
-            outnumbered: self.view.outnumbered,
+            sole: judged.map_or(exclusive, |view| view.sole),
+            outnumbered: self.view.outnumbered || judged.is_some_and(|view| view.outnumbered),
             transitional_members: members.clone(),
             members,
             met: Vec::new(),
@@ -517,7 +521,6 @@ impl Group {
         }
         let members = nodes(members);
         let Some(version) = self.common_version() else { return };
-        self.end_view();
         let last = self.states.values().map(|state| state.last).max().unwrap_or_default();
         let transitional = std::mem::replace(&mut self.transitional, self.now.members.clone());
         self.waits = self.states.values().all(|state| state.waits);
@@ -530,14 +533,14 @@ impl Group {
                  changed until it has been started on a majority"
             );
         }
-        let step = if version > OLD_VERSION { VIEWS_PER_RING } else { 1 };
+        let step = if version >= VIEWS_PER_RING_SINCE { VIEWS_PER_RING } else { 1 };
         let first = self.now.ring.seq.saturating_mul(step);
         let met = std::mem::take(&mut self.met).into_iter();
         let met = met.filter(|node| !members.contains(node)).collect();
         self.forming = false;
-        self.count = 0;
+        self.numbered = 0;
         self.received.clear();
-        self.announce(View {
+        let next = View {
             id: first.max(last + 1),
             quorate,
             exclusive,
@@ -547,7 +550,9 @@ impl Group {
             members,
             met,
             version,
-        });
+        };
+        self.end_view(&next);
+        self.announce(next);
         self.end_wait();
     }
 
@@ -640,20 +645,24 @@ impl Group {
 
     /// A payload at its place in the order.
     fn accept(&mut self, delivered: Delivered, safe: bool) {
-        let is_confirmed = safe || self.view.version > OLD_VERSION;
-        self.count += u64::from(is_confirmed);
+        let needs_confirmation = safe || self.view.version >= CONFIRMS_ALL_SINCE;
+        self.numbered += u64::from(needs_confirmation);
         self.held_bytes += delivered.bytes.len();
-        self.held.push_back(Held { delivered, number: is_confirmed.then_some(self.count), safe });
+        self.held.push_back(Held {
+            delivered,
+            number: needs_confirmation.then_some(self.numbered),
+            safe,
+        });
         self.release();
         self.confirm();
     }
 
     /// Tells the others which payloads have arrived here.
     fn confirm(&mut self) {
-        let is_news = self.received.get(&self.me).is_none_or(|told| *told < self.count);
+        let is_news = self.received.get(&self.me).is_none_or(|told| *told < self.numbered);
         if is_news && !self.held.is_empty() && !self.is_confirming && !self.forming {
             self.is_confirming = true;
-            self.send(&Message::Received { view: self.view.id, count: self.count });
+            self.send(&Message::Received { view: self.view.id, count: self.numbered });
         }
     }
 

@@ -544,6 +544,27 @@ fn daemons_are_outnumbered_if_a_majority_could_go_on_without_them() {
 }
 
 #[test]
+fn what_only_a_minority_has_received_is_not_delivered_with_quorum() {
+    let mut world = World::new(8);
+    world.settle();
+    let alone = *world.members.keys().next().unwrap();
+    world.submit(alone, Guarantee::Agreed);
+    // It is among the last messages of the ring, which the others do not get.
+    let bytes = world.members.get_mut(&alone).unwrap().unsent.pop_front().unwrap();
+    world.report(alone, Input::Message { from: alone, bytes });
+    world.members.retain(|process, _| *process == alone);
+    world.part.insert(alone.node, 1);
+    let ring = Ring { node: 1, seq: 4 };
+    world.group_changed(1);
+    world.report(alone, Input::Ring(ring, vec![alone.node]));
+    world.report(alone, Input::Quorum { ring, quorate: false });
+    world.settle();
+    let told = world.members[&alone].told.iter().filter(|(_, payloads)| !payloads.is_empty());
+    let views: Vec<_> = told.map(|(view, _)| (view.members.len(), view.quorate)).collect();
+    assert_eq!(views, [(1, false)]);
+}
+
+#[test]
 fn views_in_a_later_ring_have_higher_numbers_even_if_all_daemons_are_new() {
     let mut world = World::new(7);
     for _ in 0..10 {

@@ -96,8 +96,8 @@ impl Store {
             self.persist();
         }
         if self.generation == Generation::Reserved {
-            let has = |node: &&NodeId| self.durable.get(node).is_some_and(|d| d.0 == self.term);
-            if self.votes_of(self.view.members.iter().filter(has)) >= self.votes_to_keep() {
+            let has = |node: &&NodeId| self.durable.get(node).is_some_and(|d| d.0 >= self.term);
+            if self.votes_of(self.view.members.iter().filter(has)) >= self.votes_needed() {
                 self.begin_generation(self.reserved);
             }
         }
@@ -134,8 +134,8 @@ impl Store {
         self.votes_of(self.votes.keys()).max(self.expected_votes.into()) / 2 + 1
     }
 
-    /// The votes of those on whose disks a partition that may act keeps something: a majority, or all members.
-    fn votes_to_keep(&self) -> u64 {
+    /// With quorum, the votes of those whose disks must hold a change: a majority, or all members.
+    fn votes_needed(&self) -> u64 {
         self.majority().min(self.votes_of(self.view.members.iter()).max(1))
     }
 
@@ -229,7 +229,7 @@ impl Store {
             writers: BTreeSet::new(),
         });
         let save = match unsaved.changes.filter(|_| !whole) {
-            Some(changes) => Save::Changes(self.with_term(changes)),
+            Some(changes) => Save::Changes(self.with_standing(changes)),
             None => {
                 self.journal = None;
                 let snapshot = disk::snapshot(&self.doc, self.standing());
@@ -248,8 +248,8 @@ impl Store {
         }
     }
 
-    /// The changes for the journal, the last of which tells the present term.
-    fn with_term(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
+    /// The changes for the journal, the last of which tells the present standing.
+    fn with_standing(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         let standing = self.standing();
         if changes.last().is_none_or(|last| last.standing != standing) {
             changes.push(Change::new(&self.doc, standing, Vec::new()));
@@ -322,7 +322,6 @@ impl Store {
         if !self.is_synced() || self.generation == Generation::Reserved {
             return;
         }
-        let (majority, fewer) = (self.majority(), self.votes_to_keep());
         let sole = self.view.exclusive || self.generation == Generation::Begun;
         let asked_at = self.applying.last().map(|a| a.write.now_seconds);
         let waits = self.view.quorate && !sole && asked_at.is_some_and(|at| self.is_fencing(at));
@@ -336,7 +335,8 @@ impl Store {
                 let known = durable.get(n).filter(|(of, _)| *of == term);
                 known.is_some_and(|(_, v)| v.config() >= a.version.config())
             };
-            let needed = if quorate || a.write.force { fewer } else { majority };
+            let may_act = quorate || a.write.force;
+            let needed = if may_act { self.votes_needed() } else { self.majority() };
             let enough =
                 self.votes_of(members.iter().filter(has)) >= needed || mutant(Mutant::NoDisk);
             if enough {
