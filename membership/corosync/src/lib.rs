@@ -3,11 +3,10 @@
 //!
 //! Corosync decides who is a member and whether there is quorum, and orders the messages. [`Corosync`]
 //! is an alternative to [`membership_transport::Transport`]: it reports the same events. The daemons
-//! are the members of one of Corosync's process groups; [`group`] makes views of that, as a pure state
+//! are the members of one of Corosync's process groups; [`Group`] makes views of that, as a pure state
 //! machine. Corosync's C libraries are loaded when they are needed, so nothing depends on them
 //! otherwise.
 
-pub mod group;
 mod library;
 
 use std::collections::VecDeque;
@@ -26,8 +25,8 @@ use membership_totem::RingId;
 use membership_transport::{Event, Membership, Pulse, Reload, Status, SubmitError, rules};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use crate::group::{Effect, Group, Input};
 use crate::library::{Connection, SendError};
+use membership_synchrony::{Effect, Group, Input};
 
 /// The name of the process group, followed by that of the cluster.
 const GROUP: &str = "systole:";
@@ -373,6 +372,7 @@ impl Driver {
                 }
                 Effect::Deliver(delivered) => (self.sink)(Event::Delivered(delivered)),
                 Effect::Configure => self.configure(),
+                Effect::Warning(text) => tracing::warn!("{text}"),
                 Effect::Excluded(reason) => self.fail(reason),
             }
         }

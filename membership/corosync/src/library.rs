@@ -11,7 +11,7 @@ use std::os::fd::RawFd;
 
 use membership_base::NodeId;
 
-use crate::group::{Input, Process, Ring};
+use membership_synchrony::{Input, Process, Ring};
 
 type Handle = u64;
 

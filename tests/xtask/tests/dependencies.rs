@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 23] = [
+const PURE: [&str; 24] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -30,6 +30,7 @@ const PURE: [&str; 23] = [
     "membership-cpg",
     "membership-qdevice",
     "membership-quorum",
+    "membership-synchrony",
     "membership-totem",
 ];
 
@@ -201,7 +202,7 @@ fn running_on_corosync_is_a_feature_that_can_be_left_out() {
     let mut users = Vec::new();
     for package in packages() {
         for used in package["dependencies"].as_array().expect("a list") {
-            if used["name"] == "membership-corosync" && package["name"] != "tests-sim" {
+            if used["name"] == "membership-corosync" {
                 users.push(package["name"].clone());
                 assert_eq!(used["optional"], true);
                 assert_eq!(package["features"]["corosync"][0], "dep:membership-corosync");

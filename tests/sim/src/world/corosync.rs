@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use membership_base::{NodeId, PROTOCOL, View};
-use membership_corosync::group::{Effect, Group, Input, Process, Ring};
 use membership_cpg::{self as cpg, ClientId, Name};
 use membership_quorum::Rules;
+use membership_synchrony::{Effect, Group, Input, Process, Ring};
 
 use super::resources::PLAYED;
 use super::{Scenario, World, votes};
@@ -205,6 +205,7 @@ impl World {
             }
             Effect::Deliver(delivered) => self.delivered(id, delivered),
             Effect::Configure => {}
+            Effect::Warning(text) => self.heard(id, &text),
             Effect::Excluded(reason) => self.fail(id, reason),
         }
     }

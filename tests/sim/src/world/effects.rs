@@ -8,7 +8,7 @@ use cib_store::Version;
 use crm_api::{EventKind, Response};
 use crm_node::Input;
 use membership_base::{Delivered, Guarantee, Instant, NodeId, View};
-use membership_corosync::group;
+use membership_synchrony as synchrony;
 
 use super::ring::Ring;
 use super::surroundings::Surroundings;
@@ -146,7 +146,7 @@ impl World {
     /// A daemon sends a message to all members.
     pub(super) fn submit(&mut self, id: NodeId, bytes: Vec<u8>, guarantee: Guarantee) {
         match self.on_corosync {
-            true => self.tell_member(id, group::Input::Submit { bytes, guarantee }),
+            true => self.tell_member(id, synchrony::Input::Submit { bytes, guarantee }),
             false => self.broadcast(id, bytes, guarantee),
         }
     }

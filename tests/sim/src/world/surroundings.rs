@@ -15,7 +15,7 @@ use crm_history::Fact;
 use crm_node::{AlertCall, AlertCallId, Driver, Exit, Question, SecretErrand};
 use crm_scheduler::PlanFlags;
 use membership_base::{Guarantee, NodeId};
-use membership_corosync::group;
+use membership_synchrony as synchrony;
 use membership_totem as totem;
 
 use super::dumps::LISTENER;
@@ -283,7 +283,7 @@ impl Driver for Surroundings<'_> {
 
     fn synced(&mut self, view: u64) {
         if self.world.on_corosync {
-            return self.world.tell_member(self.id, group::Input::Synced(view));
+            return self.world.tell_member(self.id, synchrony::Input::Synced(view));
         }
         let now = self.world.now;
         let host = self.world.host(self.id);

@@ -18,6 +18,8 @@
 //! they have no quorum until enough others have joined, whatever Corosync says. And a minority of the daemons
 //! is [outnumbered](View::outnumbered).
 
+#![forbid(unsafe_code)]
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -115,6 +117,8 @@ pub enum Effect {
     Deliver(Delivered),
     /// Read the configuration: from here on, all members use the new one.
     Configure,
+    /// Log this for the operator.
+    Warning(String),
     /// The others continue without this process, which did not respond, or which uses other versions
     /// of the protocol. It must end.
     Excluded(String),
@@ -354,6 +358,10 @@ impl Group {
         self.effects.push_back(Effect::Send(message.encode()));
     }
 
+    fn warn(&mut self, text: impl Into<String>) {
+        self.effects.push_back(Effect::Warning(text.into()));
+    }
+
     fn members_changed(&mut self, members: BTreeSet<Process>, left: &[Process]) {
         self.excluded.retain(|process| members.contains(process) && !left.contains(process));
         self.transitional.retain(|process| members.contains(process) && !left.contains(process));
@@ -423,8 +431,8 @@ impl Group {
         }
         self.missed.insert(from, 0);
         let Some(message) = Message::decode(bytes) else {
-            tracing::error!(node = %from.node, "an unreadable message in the group of the daemons");
-            return;
+            return self
+                .warn(format!("the daemon on node {} has sent an unreadable message", from.node));
         };
         match message {
             Message::State { change, state } => {
@@ -497,11 +505,11 @@ impl Group {
         }
         let was_member = self.now.members.remove(&process);
         if was_member {
-            tracing::warn!(
+            self.warn(format!(
                 "the daemon on node {} has not responded for {BEATS_MISSED_MAX} s, although Corosync runs \
                  there: the others continue without it",
                 process.node
-            );
+            ));
             self.excluded.insert(process);
             self.transitional.remove(&process);
         }
@@ -528,7 +536,7 @@ impl Group {
         let exclusive = self.votes.is_exclusive(&members);
         let outnumbered = self.are_outnumbered(&members);
         if outnumbered && !self.view.outnumbered && !self.waits {
-            tracing::warn!(
+            self.warn(
                 "Systole runs on too few of the hosts that Corosync counts: the configuration cannot be \
                  changed until it has been started on a majority"
             );
@@ -587,7 +595,7 @@ impl Group {
     fn judge(&mut self) -> bool {
         let has_votes = self.verdicts.values().all(|quorate| *quorate);
         if has_votes && self.waits && self.is_new {
-            tracing::warn!(
+            self.warn(
                 "Corosync has quorum, but this daemon has just started and waits for those on other \
                  nodes, which may have a newer CIB: start them, or run 'systole quorum unblock' if \
                  they are certainly off"

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use membership_base::{Guarantee, Instant, NodeId, PROTOCOL, Rng, Versions, View};
-use membership_corosync::group::{Effect, Group, Input, Process, Ring};
 use membership_quorum::{Device, Rules};
+use membership_synchrony::{Effect, Group, Input, Process, Ring};
 
 /// The nodes of the cluster.
 const NODES: u32 = 5;
@@ -256,7 +256,7 @@ impl Member {
                     let (_, payloads) = self.told.last_mut().expect("nothing precedes a view");
                     payloads.push((delivered.sender, Payload::read(&delivered.bytes)));
                 }
-                Effect::Configure => {}
+                Effect::Configure | Effect::Warning(_) => {}
                 Effect::Excluded(_) => self.excluded = true,
             }
         }
