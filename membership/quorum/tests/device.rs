@@ -334,7 +334,7 @@ fn a_view_is_held_back_until_the_device_has_decided() {
     views.install(NOW, view(5120, &[1, 2]), Some(&said(&views, &[1, 2])));
     assert_eq!(seen(&mut views), [(4096, true), (5120, true)]);
 
-    // What the device says about the old ring is no verdict on those that are left of it.
+    // The device's vote for the old ring does not apply to its surviving members.
     views.install(NOW, view(6144, &[1]), Some(&said(&views, &[1])));
     views.install(NOW, view(7167, &[1]), None);
     views.control(NodeId(1), Control::Device { ring: 6144, vote: true });

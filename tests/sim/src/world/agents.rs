@@ -175,9 +175,9 @@ impl World {
         if !new.changes() || !self.delivering {
             return;
         }
-        // A daemon that has left stops its resources by itself, whatever is planned.
-        let view =
-            |id: NodeId| self.hosts[&id].daemon.as_ref().filter(|d| !d.left).map(|d| &d.view);
+        // On Corosync the others learn late that a daemon has left and is stopping its resources.
+        let counts = |daemon: &&super::host::Daemon| !(self.on_corosync && daemon.left);
+        let view = |id: NodeId| self.hosts[&id].daemon.as_ref().filter(counts).map(|d| &d.view);
         let here = view(id);
         let together = |host: &&Host| {
             let there = view(host.id);
@@ -411,7 +411,9 @@ impl World {
                 let there = target.filter(|(to, outages)| is_active && up(*to, *outages));
                 let Some((to, _)) = there else { return code::ERROR };
                 self.checker.moved(resource, id, to);
-                if let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left) {
+                if self.on_corosync
+                    && let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left)
+                {
                     daemon.arrived.push(resource.clone());
                 }
                 if resource == MACHINE {

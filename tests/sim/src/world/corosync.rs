@@ -43,8 +43,8 @@ struct Seen {
     hosts: Vec<NodeId>,
 }
 
-/// A number for each view, by which the checks know it. The daemons' own ones begin anew when all of them are
-/// restarted, and other partitions have the same.
+/// Unique view numbers for the checks. The daemons' own numbers start over when they all restart, and may be
+/// the same in different partitions.
 #[derive(Default)]
 pub(super) struct ViewNumbers(BTreeMap<(u64, Seen), u64>);
 
