@@ -1,5 +1,4 @@
-//! Hosts with real namespaces. Needs root; without it the tests only run when the end-to-end run
-//! insists (`SYSTOLE_E2E=1`), and then fail.
+//! Hosts with real namespaces.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -14,14 +13,6 @@ use fence_agents_ipmi::{
 };
 use nix::libc;
 use nix::sys::signal::Signal;
-
-fn may_run() -> bool {
-    if nix::unistd::geteuid().is_root() || std::env::var_os("SYSTOLE_E2E").is_some() {
-        return true;
-    }
-    println!("not run: making hosts needs root");
-    false
-}
 
 const WAIT: Duration = Duration::from_secs(10);
 
@@ -115,10 +106,8 @@ fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, fence_agent
 }
 
 #[test]
+#[ignore = "needs root"]
 fn hosts_live_and_die() {
-    if !may_run() {
-        return;
-    }
     let folder = Folder::new("live");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -172,10 +161,8 @@ fn hosts_live_and_die() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_bmc_switches_its_host_and_outlives_it() {
-    if !may_run() {
-        return;
-    }
     let folder = Folder::new("bmc");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -218,10 +205,8 @@ fn the_bmc_switches_its_host_and_outlives_it() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn partitions_and_frozen_hosts() {
-    if !may_run() {
-        return;
-    }
     let folder = Folder::new("split");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -269,10 +254,8 @@ fn partitions_and_frozen_hosts() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn one_run_at_a_time_and_nothing_left_behind() {
-    if !may_run() {
-        return;
-    }
     let folder = Folder::new("end");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -290,10 +273,8 @@ fn one_run_at_a_time_and_nothing_left_behind() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_init_system_is_process_1() {
-    if !may_run() {
-        return;
-    }
     let folder = Folder::new("init");
     let mut host = HostConfig::new("alpha", &["sleep", "1000"]);
     host.command_is_init = true;

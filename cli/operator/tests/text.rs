@@ -41,13 +41,11 @@ fn everything_is_written_as_it_was_read() {
 }
 
 #[test]
+#[ignore = "needs the conformance suites"]
 fn a_text_that_was_not_edited_changes_nothing() {
     let folder =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance/scheduler/xml");
-    let Ok(files) = fs::read_dir(folder) else {
-        println!("not run: needs the conformance suites");
-        return;
-    };
+    let files = fs::read_dir(folder).expect("the conformance suites are beside the repository");
     let (mut entries, mut as_xml) = (0, 0);
     for file in files {
         let file = file.unwrap().path();

@@ -22,15 +22,14 @@ fn tools() -> Vec<String> {
     names.lines().filter(own).map(str::to_owned).collect()
 }
 
-/// Runs a program on a file, unless it is not installed.
-fn checked(program: &str, words: &[&str], file: &Path) -> Option<Output> {
-    match Command::new(program).args(words).arg(file).output() {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-        done => Some(done.unwrap()),
-    }
+/// Runs a program on a file.
+fn checked(program: &str, words: &[&str], file: &Path) -> Output {
+    let done = Command::new(program).args(words).arg(file).output();
+    done.unwrap_or_else(|error| panic!("cannot run {program}: {error}"))
 }
 
 #[test]
+#[ignore = "needs groff"]
 fn everything_has_a_manual_page_that_renders_without_warnings() {
     let folder = tempfile::tempdir().unwrap();
     systole(&["man", "--all", folder.path().to_str().unwrap()]);
@@ -43,16 +42,14 @@ fn everything_has_a_manual_page_that_renders_without_warnings() {
     for page in fs::read_dir(folder.path()).unwrap() {
         let page = page.unwrap().path();
         let words = ["-man", "-Tutf8", "-Kutf8", "-ww", "-z"];
-        let Some(done) = checked("groff", &words, &page) else {
-            println!("not run: needs groff");
-            return;
-        };
+        let done = checked("groff", &words, &page);
         let said = String::from_utf8_lossy(&done.stderr);
         assert!(done.status.success() && said.is_empty(), "{}: {said}", page.display());
     }
 }
 
 #[test]
+#[ignore = "needs bash, fish and zsh"]
 fn completion_scripts_are_correct_for_their_shells() {
     let folder = tempfile::tempdir().unwrap();
     let tools = tools().into_iter().filter(|name| !name.starts_with("fence_"));
@@ -60,8 +57,7 @@ fn completion_scripts_are_correct_for_their_shells() {
         for shell in ["bash", "fish", "zsh"] {
             let file = folder.path().join(format!("{name}.{shell}"));
             fs::write(&file, systole(&["completion", shell, &name])).unwrap();
-            // A shell that is not installed cannot judge.
-            let Some(done) = checked(shell, &["-n"], &file) else { continue };
+            let done = checked(shell, &["-n"], &file);
             let said = String::from_utf8_lossy(&done.stderr);
             assert!(done.status.success() && said.is_empty(), "{}: {said}", file.display());
         }

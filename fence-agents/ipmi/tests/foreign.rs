@@ -1,6 +1,5 @@
 //! Against other people's programs: `ipmitool` and FreeIPMI as consoles of the embedded BMC, and
-//! OpenIPMI's `ipmi_sim` as a BMC for the fence agent. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`), where a missing tool is a failure.
+//! OpenIPMI's `ipmi_sim` as a BMC for the fence agent.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -11,16 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use common::{Switch, agent, asked_for, bmc, tool};
+use common::{Switch, agent, bmc, tool};
 use fence_agents_ipmi::CipherSuite;
 
 const SUITES: &[CipherSuite] = &[CipherSuite::Suite3, CipherSuite::Suite17];
 
 #[test]
+#[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn ipmitool_as_console() {
-    if !asked_for() {
-        return;
-    }
     for suite in ["3", "17"] {
         let switch = Switch::default();
         let bmc = bmc(SUITES, &switch);
@@ -64,10 +61,8 @@ fn ipmitool_as_console() {
 }
 
 #[test]
+#[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn freeipmi_as_console() {
-    if !asked_for() {
-        return;
-    }
     for suite in ["3", "17"] {
         let switch = Switch::default();
         let bmc = bmc(SUITES, &switch);
@@ -195,10 +190,8 @@ impl Drop for Simulator {
 
 /// The simulator knows suite 3 only, so this is the way down from 17 as well.
 #[test]
+#[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn ipmi_sim_as_bmc() {
-    if !asked_for() {
-        return;
-    }
     let simulator = Simulator::start("bmc");
     simulator.wait_until_ready();
     let run = |action: &str, more: &str| agent(&format!("{}{more}", simulator.options(action)));

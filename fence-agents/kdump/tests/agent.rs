@@ -89,10 +89,8 @@ fn an_unknown_node_is_named_with_a_remedy() {
 
 /// The program that a crashed node runs.
 #[test]
+#[ignore = "needs the package fence-agents"]
 fn a_message_of_fence_kdump_send_is_understood() {
-    if std::env::var_os("SYSTOLE_E2E").is_none_or(|value| value != "1") {
-        return println!("not run: needs the package fence-agents; set SYSTOLE_E2E=1");
-    }
     for node in ["127.0.0.1", "::1"] {
         let port = free_port().to_string();
         let agent = start(&format!("nodename={node}\nipport={port}\ntimeout=60\n"));

@@ -167,10 +167,8 @@ fn every_option_of_fence_redfish_is_known() {
 }
 
 #[test]
+#[ignore = "needs fence-agents and python3-requests"]
 fn debians_fence_redfish_does_the_same_with_the_same_bmc() {
-    if std::env::var_os("SYSTOLE_E2E").is_none_or(|value| value != "1") {
-        return println!("not run: needs fence-agents and python3-requests; set SYSTOLE_E2E=1");
-    }
     let (ours, theirs) = (Bmc::start(), Bmc::start());
     for action in ["status", "monitor", "off", "off", "status", "reboot", "on", "off", "on"] {
         let more = format!("action={action}\nplug=node1\nssl_insecure=1\n");

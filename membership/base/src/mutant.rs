@@ -1,14 +1,14 @@
 //! Deliberate defects ("mutants") that prove that the simulator's checkers detect real ones.
 //!
-//! Code that upholds a guarantee asks [`mutant`] whether to violate it. Without debug assertions, as
-//! in a released build, that is a constant `false` and compiled away. With them nothing is violated
+//! Code that upholds a guarantee asks [`mutant`] whether to violate it. Without the feature
+//! `mutants` that is a constant `false` and compiled away. With it nothing is violated
 //! until [`set`] selects a mutant, which only the simulator does.
 
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 use std::cell::Cell;
 
 /// Whether this build can violate guarantees.
-pub const BUILT_IN: bool = cfg!(debug_assertions);
+pub const BUILT_IN: bool = cfg!(feature = "mutants");
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])* $variant:ident = $name:literal,)*) => {
@@ -59,29 +59,29 @@ mutants! {
     EarlyLogs = "logs-shown-early",
 }
 
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 thread_local! {
     static ON: Cell<Option<Mutant>> = const { Cell::new(None) };
 }
 
 /// Whether to violate this guarantee.
-#[cfg(not(debug_assertions))]
+#[cfg(not(feature = "mutants"))]
 #[inline(always)]
 pub const fn mutant(_: Mutant) -> bool {
     false
 }
 
 /// Whether to violate this guarantee.
-#[cfg(debug_assertions)]
+#[cfg(feature = "mutants")]
 pub fn mutant(mutant: Mutant) -> bool {
     ON.get() == Some(mutant)
 }
 
-/// Selects the guarantee to violate on this thread, or none. Without debug assertions it has no
+/// Selects the guarantee to violate on this thread, or none. Without the feature it has no
 /// effect ([`BUILT_IN`]).
 pub fn set(mutant: Option<Mutant>) {
-    #[cfg(debug_assertions)]
+    #[cfg(feature = "mutants")]
     ON.set(mutant);
-    #[cfg(not(debug_assertions))]
+    #[cfg(not(feature = "mutants"))]
     let _ = mutant;
 }

@@ -1,6 +1,5 @@
 //! The container agent with a real Podman and a real Docker, each on a separate host so that
-//! neither containers nor network rules are left on the machine. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root), where a missing tool is a failure.
+//! neither containers nor network rules are left on the machine.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -137,26 +136,16 @@ fn remove_groups(docker: &OsStr, ids: &str) {
     }
 }
 
-fn asked_for() -> bool {
-    let asked = std::env::var_os("SYSTOLE_E2E").is_some_and(|value| value == "1");
-    if !asked {
-        println!("not run: needs root, podman, docker and busybox-static; set SYSTOLE_E2E=1");
-    }
-    asked
-}
-
 #[test]
+#[ignore = "needs root, podman, docker and busybox-static"]
 fn a_container_lives_and_dies_with_podman() {
-    if asked_for() {
-        lives_and_dies("podman");
-    }
+    lives_and_dies("podman");
 }
 
 #[test]
+#[ignore = "needs root, podman, docker and busybox-static"]
 fn a_container_lives_and_dies_with_docker() {
-    if asked_for() {
-        lives_and_dies("docker");
-    }
+    lives_and_dies("docker");
 }
 
 fn lives_and_dies(runtime: &'static str) {

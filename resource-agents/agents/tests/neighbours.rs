@@ -1,5 +1,5 @@
 //! What the address agent does to the neighbours: they learn of a move at once, and an owner that
-//! is still there is found. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! is still there is found.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -52,11 +52,8 @@ impl Place {
 }
 
 #[test]
+#[ignore = "needs root, iproute2 and ping"]
 fn neighbours_follow_at_once() {
-    if std::env::var_os("SYSTOLE_E2E").is_none_or(|value| value != "1") {
-        println!("not run: needs root, iproute2 and ping; set SYSTOLE_E2E=1");
-        return;
-    }
     let place = Place::new();
     for ip in ["10.77.0.50", "fd77::50"] {
         place.hosts.power_on("one").unwrap();

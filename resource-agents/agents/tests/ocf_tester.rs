@@ -1,6 +1,5 @@
 //! Every agent against `ocf-tester`, the compliance checker of the distribution's package
-//! `resource-agents`, and the address agent against the kernel. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root), where a missing tool is a failure.
+//! `resource-agents`, and the address agent against the kernel.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -11,14 +10,6 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, unshare};
 use resource_agents_netlink::{Netlink, NewAddress, VethPeer};
-
-fn asked_for() -> bool {
-    let asked = std::env::var_os("SYSTOLE_E2E").is_some_and(|value| value == "1");
-    if !asked {
-        println!("not run: needs root and installed tools; set SYSTOLE_E2E=1");
-    }
-    asked
-}
 
 /// A folder with the agents as links, as an installation has them.
 struct Installed(PathBuf);
@@ -66,10 +57,8 @@ fn passes(agent: &Path, parameters: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs root and resource-agents"]
 fn dummy_and_stateful() {
-    if !asked_for() {
-        return;
-    }
     let installed = Installed::new("dummy");
     for agent in ["dummy", "stateful"] {
         let state = installed.0.join(format!("{agent}.state"));
@@ -98,10 +87,8 @@ fn own_network() -> Netlink {
 }
 
 #[test]
+#[ignore = "needs root and resource-agents"]
 fn vip() {
-    if !asked_for() {
-        return;
-    }
     let test = || {
         own_network();
         let installed = Installed::new("vip");
@@ -122,10 +109,8 @@ fn act(agent: &Path, action: &str, parameters: &[(&str, &str)]) -> Output {
 }
 
 #[test]
+#[ignore = "needs root and resource-agents"]
 fn vip_starts_fast_and_keeps_its_siblings() {
-    if !asked_for() {
-        return;
-    }
     let test = || {
         let mut netlink = own_network();
         let installed = Installed::new("vip-fast");
@@ -152,10 +137,8 @@ fn vip_starts_fast_and_keeps_its_siblings() {
 }
 
 #[test]
+#[ignore = "needs root and resource-agents"]
 fn vip_refuses_what_cannot_work() {
-    if !asked_for() {
-        return;
-    }
     let test = || {
         let mut netlink = own_network();
         let installed = Installed::new("vip-refuse");

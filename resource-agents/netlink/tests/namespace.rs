@@ -9,15 +9,10 @@ use resource_agents_netlink::{
     LinkKind, Losses, Namespace, Netlink, NewAddress, NewRoute, VethPeer,
 };
 
-/// Runs `test` on a thread in a new namespace. Needs root; without it the
-/// test only runs when the end-to-end run insists (`SYSTOLE_E2E=1`), and then fails.
+/// Runs `test` on a thread in a new namespace.
 fn in_own_namespace(test: impl FnOnce() + Send + 'static) {
     let thread = std::thread::spawn(move || {
-        if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
-            assert!(std::env::var_os("SYSTOLE_E2E").is_none(), "unshare: {error}");
-            println!("not run: cannot make a network namespace here ({error})");
-            return;
-        }
+        unshare(CloneFlags::CLONE_NEWNET).expect("root can create a network namespace");
         test();
     });
     thread.join().expect("the test's assertions hold");
@@ -28,6 +23,7 @@ fn ip(text: &str) -> IpAddr {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn veth_bridge_addresses_routes() {
     in_own_namespace(|| {
         let home = File::open("/proc/thread-self/ns/net").unwrap();
@@ -94,6 +90,7 @@ fn veth_bridge_addresses_routes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn removed_addresses_and_those_of_an_interface_that_goes_down_are_reported() {
     in_own_namespace(|| {
         let mut netlink = Netlink::open().unwrap();
@@ -133,6 +130,7 @@ fn removed_addresses_and_those_of_an_interface_that_goes_down_are_reported() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn missing_link_is_named() {
     in_own_namespace(|| {
         let mut netlink = Netlink::open().unwrap();

@@ -37,7 +37,7 @@ pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
 pub use manual::commands;
-pub use operate::{Answers, Cluster, Fencing, HttpWatch, PATIENCE, asked_for};
+pub use operate::{Answers, Cluster, Fencing, HttpWatch, PATIENCE};
 pub use peers::{UNPACKED, libraries};
 pub use podman::CONTAINERS;
 pub use postgresql::{Failover, Insert, Postgresql};

@@ -24,15 +24,6 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// The interval between a watch's requests.
 const STEP: Duration = Duration::from_millis(5);
 
-/// Whether the end-to-end tests are enabled; prints why not.
-pub fn asked_for() -> bool {
-    let asked = std::env::var_os("SYSTOLE_E2E").is_some_and(|value| value == "1");
-    if !asked {
-        println!("not run: needs root, openipmi and nftables; set SYSTOLE_E2E=1");
-    }
-    asked
-}
-
 /// A running cluster whose nodes have `ipmi_sim` as BMCs.
 pub struct Cluster {
     lab: Lab,

@@ -1,9 +1,8 @@
-//! No tool reveals more to a user than access control allows. Runs only
-//! in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! No tool reveals more to a user than access control allows.
 
 use std::time::Duration;
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 /// Ids and values of denied elements, which no output may contain.
 const DENIED: &[&str] = &["murky", "s3cret", "node2", "fence-node", "hush"];
@@ -114,9 +113,6 @@ impl Test {
 
 #[test]
 fn what_is_denied_is_in_no_output() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("acl", 2);
     cluster.make_fence_devices();
     for command in [
@@ -204,9 +200,6 @@ fn what_is_denied_is_in_no_output() {
 
 #[test]
 fn who_acts_for_a_user_has_the_permissions_of_that_user() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("behalf", 1);
     for command in [
         "systole resource create plain ocf:systole:dummy",
@@ -263,9 +256,6 @@ fn who_acts_for_a_user_has_the_permissions_of_that_user() {
 
 #[test]
 fn members_of_the_group_operate_the_cluster_as_far_as_rules_allow() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("group", 2);
     cluster.make_fence_devices();
     cluster.must("node1", "resource create plain ocf:systole:dummy");
@@ -316,9 +306,6 @@ done"#;
 
 #[test]
 fn expensive_searches_are_refused_and_do_not_delay_other_users() {
-    if !asked_for() {
-        return;
-    }
     let test = Test::with_rules(Cluster::start("costly", 2), READER);
     let cluster = &test.cluster;
     cluster.must("node1", "property set enable-acl=true");

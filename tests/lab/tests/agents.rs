@@ -1,6 +1,5 @@
 //! Debian's unmodified resource agents with their real software: started, monitored, recovered
-//! after a failure, moved, stopped and deleted, all at the same time on two nodes. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! after a failure, moved, stopped and deleted, all at the same time on two nodes.
 
 mod table;
 
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use table::{AGENTS, Agent, HOME, Kind};
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 /// All agents together take some time on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(400);
@@ -160,9 +159,6 @@ fn failed(cluster: &Cluster) -> BTreeSet<String> {
 
 #[test]
 fn debians_agents_work() {
-    if !asked_for() {
-        return;
-    }
     let began = Instant::now();
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path());

@@ -1,7 +1,6 @@
-//! Alerts, with the sample agents that come with Pacemaker. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Alerts, with the sample agents that come with Pacemaker.
 
-use tests_lab::{Cluster, UNPACKED, asked_for};
+use tests_lab::{Cluster, UNPACKED};
 
 const ALERTS: &str = "<alerts><alert id='file' path='/run/alert_file.sh'>\
     <select><select_attributes><attribute id='file-a' name='colour'/></select_attributes>\
@@ -87,11 +86,7 @@ fn told(cluster: &Cluster, node: &str) -> String {
 
 /// As it takes two minutes: `cargo test … --test end-to-end -- --ignored alerts::`.
 #[test]
-#[ignore = "takes two minutes, as only what lasts is reported"]
 fn an_agent_can_be_called_only_for_what_needs_a_person() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("urgent", 1);
     install(&cluster, "node1");
     cluster.must("node1", "property set stonith-enabled=false");
@@ -111,9 +106,6 @@ fn an_agent_can_be_called_only_for_what_needs_a_person() {
 
 #[test]
 fn each_node_reports_its_events_to_the_agents() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("alerts", 3);
     cluster.nodes().iter().for_each(|node| install(&cluster, node));
     cluster.make_fence_devices();

@@ -1,12 +1,11 @@
 //! BMCs that refuse, hang or lie: nothing is started twice, the reason is shown, and the cluster
-//! recovers by itself once the BMC works. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as
-//! root).
+//! recovers by itself once the BMC works.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-use tests_lab::{ArpWatch, BMC_PASSWORD, Cluster, Fencing, asked_for};
+use tests_lab::{ArpWatch, BMC_PASSWORD, Cluster, Fencing};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// How long to check that nothing happens after fencing has failed.
@@ -66,9 +65,6 @@ fn fence_fails_then_works(
 
 #[test]
 fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("bmc", 3);
     cluster.make_fence_devices();
     // Short timeouts keep this test short.

@@ -1,9 +1,9 @@
-//! Debian's `booth` moves a ticket between two sites, each with a cluster of its own, as in the manual. Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Debian's `booth` moves a ticket between two sites, each with a cluster of its own, as in the
+//! manual.
 
 use std::net::Ipv4Addr;
 
-use tests_lab::{Cluster, Lab, ONE_NODE, UNPACKED, asked_for, commands, systole};
+use tests_lab::{Cluster, Lab, ONE_NODE, UNPACKED, commands, systole};
 
 const PAGE: &str = include_str!("../../../manual/src/two-sites.md");
 /// The sites, and the addresses at which `booth` is reached there.
@@ -38,9 +38,6 @@ fn lab() -> Lab {
 
 #[test]
 fn a_site_that_is_cut_off_or_loses_power_loses_the_ticket_to_the_other_one() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::of(lab());
     cluster.power_on_all().unwrap();
     let watch = cluster.watch(DATABASE);

@@ -1,9 +1,8 @@
-//! Short rounds of `cargo xtask chaos`. Run only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Short rounds of `cargo xtask chaos`.
 
 use std::path::Path;
 
 use tests_chaos::{Report, Script, run, split};
-use tests_lab::asked_for;
 
 /// The host whose power is cut may be back before it is fenced. The partition lasts longer than the
 /// others' patience, so there is always a fence.
@@ -36,9 +35,6 @@ fn play(faults: &str, folder: &str) -> Report {
 
 #[test]
 fn the_others_accept_changes_while_a_node_is_paused_and_it_is_soon_back() {
-    if !asked_for() {
-        return;
-    }
     let report = play(PAUSES, "pauses");
     println!("{report:?}");
     assert!(report.fences == 0 && report.pauses.is_some(), "{report:?}");
@@ -46,18 +42,12 @@ fn the_others_accept_changes_while_a_node_is_paused_and_it_is_soon_back() {
 
 #[test]
 fn the_invariants_hold_during_a_short_list_of_faults() {
-    if !asked_for() {
-        return;
-    }
     let report = play(FAULTS, "chaos");
     assert!(report.fences > 0 && report.acknowledged > 0, "{report:?}");
 }
 
 #[test]
 fn of_two_nodes_that_lose_each_other_exactly_one_survives() {
-    if !asked_for() {
-        return;
-    }
     let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join("splits");
     let mut violations = Vec::new();
     split(2, 1, (&keep, false), |_, split| violations.push(split.violations.clone())).unwrap();

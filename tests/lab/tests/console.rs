@@ -1,14 +1,12 @@
-//! The console in a browser (Chromium, driven through WebDriver) on a running cluster. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
-//!
-//! With `SYSTOLE_PICTURES=FOLDER` it also saves the pictures of `manual/src/screenshots`.
+//! The console in a browser (Chromium, driven through WebDriver) on a running cluster.  With
+//! `SYSTOLE_PICTURES=FOLDER` it also saves the pictures of `manual/src/screenshots`.
 
 use std::path::Path;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use tests_lab::{Cluster, PASSWORD, asked_for};
+use tests_lab::{Cluster, PASSWORD};
 
 const URL: &str = "http://127.0.0.1:7630";
 const DRIVER: &str = "http://127.0.0.1:9515";
@@ -242,9 +240,6 @@ fn work_with_keys(browser: &Browser<'_>) {
 
 #[test]
 fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start();
     cluster.make_fence_devices();
     cluster.must("node1", "resource create web ocf:systole:dummy meta resource-stickiness=1000");

@@ -1,11 +1,11 @@
-//! Failover of containers and their addresses, with the commands of the manual where it has them. Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root); needs podman, runc and busybox-static.
+//! Failover of containers and their addresses, with the commands of the manual where it has them.
+//! Needs podman, runc and busybox-static.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Bmc, CLIENT, CONTAINERS, Cluster, Lab, asked_for, commands};
+use tests_lab::{Bmc, CLIENT, CONTAINERS, Cluster, Lab, commands};
 
 const PAGE: &str = include_str!("../../../manual/src/containers.md");
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -89,9 +89,6 @@ impl Drop for Groups {
 
 #[test]
 fn a_container_is_failed_over_with_its_address() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());
@@ -182,9 +179,6 @@ const COMPOSE: &str = "services:
 
 #[test]
 fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());
@@ -234,9 +228,6 @@ const INHABITED: &str = r#"<bundle id="site">
 
 #[test]
 fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());
@@ -399,9 +390,6 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
 
 #[test]
 fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());
@@ -429,11 +417,7 @@ fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
 }
 
 #[test]
-#[ignore = "takes minutes, and what it tests rarely changes"]
 fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());
@@ -503,11 +487,7 @@ const EQUIPPED: &str = r#"<bundle id="box">
 </bundle>"#;
 
 #[test]
-#[ignore = "takes minutes, and what it tests rarely changes"]
 fn an_image_with_a_remote_daemon_of_its_own_runs_that() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     // Removed after the hosts have ended.
     let mut groups = Groups(Vec::new());

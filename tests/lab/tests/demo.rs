@@ -1,5 +1,4 @@
-//! The demo, as root and as an ordinary user: its output, and that nothing is left behind. Runs
-//! only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! The demo, as root and as an ordinary user: its output, and that nothing is left behind.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tests_lab::{PATIENCE, asked_for};
+use tests_lab::PATIENCE;
 
 /// The user nobody.
 const NOBODY: u32 = 65534;
@@ -270,14 +269,10 @@ fn is_tried(user: u32) {
 
 #[test]
 fn root_can_try_it() {
-    if asked_for() {
-        is_tried(0);
-    }
+    is_tried(0);
 }
 
 #[test]
 fn an_ordinary_user_can_try_it() {
-    if asked_for() {
-        is_tried(NOBODY);
-    }
+    is_tried(NOBODY);
 }

@@ -1,11 +1,11 @@
 //! A node that the others consider fenced although it is running, because its fence device does
-//! nothing. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! nothing.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 /// A fence agent that reports success without doing anything.
 const AGENT: &str = r#"#!/bin/sh
@@ -28,9 +28,6 @@ const BOOT: [&str; 3] = ["sh", "-c", "systole daemon; echo $? >/run/ended; exec 
 
 #[test]
 fn a_node_that_learns_of_its_own_fence_stops_its_resources_and_leaves() {
-    if !asked_for() {
-        return;
-    }
     // The hosts have their own /tmp.
     let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fence_yes");
     std::fs::write(&agent, AGENT).unwrap();

@@ -1,12 +1,11 @@
-//! Failures of processes, actions, daemons and power, as seen by a client. Runs only
-//! in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Failures of processes, actions, daemons and power, as seen by a client.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{Cluster, HttpWatch, asked_for};
+use tests_lab::{Cluster, HttpWatch};
 
 const WEB: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const PORT: u16 = 80;
@@ -71,9 +70,6 @@ fn fail_count(cluster: &Cluster, seen_from: &str, node: &str, resource: &str) ->
 
 #[test]
 fn resources_that_fail_are_restarted_moved_or_their_node_is_fenced() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("failures", 3);
     cluster.make_fence_devices();
     make_web(&cluster, "");
@@ -162,9 +158,6 @@ fn resources_that_fail_are_restarted_moved_or_their_node_is_fenced() {
 
 #[test]
 fn daemons_and_power_that_fail() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("power", 3);
     cluster.make_fence_devices();
     make_web(&cluster, "");

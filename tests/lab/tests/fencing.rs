@@ -1,9 +1,8 @@
-//! Fence devices as their agents and the configuration describe them. Runs only in the end-to-end
-//! run (`SYSTOLE_E2E=1`, as root).
+//! Fence devices as their agents and the configuration describe them.
 
 use std::time::Instant;
 
-use tests_lab::{Cluster, UNPACKED, asked_for};
+use tests_lab::{Cluster, UNPACKED};
 
 /// An agent that cuts a node off from its storage, like `fence_scsi`: `on` works on the node itself
 /// only. It records in a file beside it what it did where, a moment later than what does not wait for it.
@@ -42,9 +41,6 @@ fn fabric_log(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn nodes_unfence_themselves_before_anything_starts_there() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("unfencing", 3);
     let install = format!(
         "cat >\"$HA_SBIN_DIR/fence_fabric\" <<'AGENT'\n{FABRIC}AGENT\nchmod +x \
@@ -96,9 +92,6 @@ fn nodes_unfence_themselves_before_anything_starts_there() {
 /// Debian's `fence_dummy` cannot list nodes, so it is asked for their state.
 #[test]
 fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
-    if !asked_for() {
-        return;
-    }
     let agents = format!("{UNPACKED}/fence-agents/usr");
     let lab = Cluster::lab("dummy", 3)
         .tool("fence_dummy", format!("{agents}/sbin/fence_dummy"))
@@ -129,9 +122,6 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
 /// A crashed kernel runs nothing but Debian's `fence_kdump_send` any more.
 #[test]
 fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("dump", 3);
     cluster.make_fence_devices();
     // No crash kernel is loaded here, which its monitor would report.

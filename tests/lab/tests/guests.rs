@@ -1,9 +1,8 @@
-//! Guest nodes: hosts that run inside of a resource. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Guest nodes: hosts that run inside of a resource.
 
 use std::time::Duration;
 
-use tests_lab::{Cluster, Lab, asked_for};
+use tests_lab::{Cluster, Lab};
 
 /// A virtual machine: it has processes and files of its own, and they end with it.
 const MACHINE: &str = "exec >>/proc/1/fd/1 2>&1
@@ -76,9 +75,6 @@ impl Site {
 
 #[test]
 fn a_guest_node_is_recovered_with_its_machine() {
-    if !asked_for() {
-        return;
-    }
     let site = Site::start();
     let cluster = &site.0;
     let (node, since) = site.wait_home("the resource runs in the guest", |_| true);

@@ -1,8 +1,7 @@
-//! The record of changes and transitions. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! The record of changes and transitions.
 
 use serde_json::Value;
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 /// The entries of a node's history, newest last.
 fn entries(cluster: &Cluster, node: &str, more: &str) -> Vec<Value> {
@@ -24,9 +23,6 @@ fn change(cluster: &Cluster, node: &str, by: &str) -> String {
 
 #[test]
 fn changes_are_recorded_compared_and_undone() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("history", 3);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node2", "resource create one ocf:systole:dummy passwd=s3cret");
@@ -71,9 +67,6 @@ fn changes_are_recorded_compared_and_undone() {
 
 #[test]
 fn a_change_is_taken_back_unless_somebody_confirms_it() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("confirming", 2);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create one ocf:systole:dummy fake=first");
@@ -98,9 +91,6 @@ fn a_change_is_taken_back_unless_somebody_confirms_it() {
 
 #[test]
 fn a_transition_is_recorded_with_its_input() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("transition", 3);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create one ocf:systole:dummy");

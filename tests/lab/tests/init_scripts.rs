@@ -1,7 +1,6 @@
-//! Resources whose agents are init scripts. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as
-//! root).
+//! Resources whose agents are init scripts.
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 /// An init script as the Linux Standard Base describes it: `status` exits with 3 if the service
 /// does not run, and a repeated start or stop succeeds.
@@ -18,9 +17,6 @@ esac
 
 #[test]
 fn init_scripts_are_started_watched_and_stopped() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("init", 2).persistent("/etc/init.d").build().unwrap();
     let cluster = Cluster::start_lab(lab);
     cluster.make_fence_devices();

@@ -1,15 +1,11 @@
-//! Unauthorised users and a second daemon affect neither root nor the cluster. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Unauthorised users and a second daemon affect neither root nor the cluster.
 
 use std::time::Duration;
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 #[test]
 fn a_second_daemon_is_refused_without_affecting_the_first() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("second", 2);
     let again = || {
         let words = ["systole", "daemon"];
@@ -23,9 +19,6 @@ fn a_second_daemon_is_refused_without_affecting_the_first() {
 
 #[test]
 fn many_connections_and_long_command_lines_of_other_users_delay_nobody() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("strangers", 2);
     let memory = || {
         let script = "awk '/VmRSS/ {print $2}' /proc/$(cat /run/systole/systole.lock)/status";

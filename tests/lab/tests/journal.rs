@@ -1,7 +1,6 @@
-//! The cluster's log in systemd's journal. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as
-//! root).
+//! The cluster's log in systemd's journal.
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for, commands};
+use tests_lab::{Bmc, Cluster, Lab, commands};
 
 /// It must not read the kernel's messages, which are those of the whole machine.
 const JOURNAL: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\n\
@@ -13,9 +12,6 @@ const AFTER: &str = "[Unit]\nRequires=systemd-journald.service\nAfter=systemd-jo
 
 #[test]
 fn messages_are_found_in_the_journal_by_what_they_are_about() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster("journal", 1)
         .bmc(Bmc::IpmiSim)
         .systemd()

@@ -1,5 +1,4 @@
-//! Tests of the lab itself. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root), where a missing tool is a failure.
+//! Tests of the lab itself.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -9,20 +8,9 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab};
 const WAIT: Duration = Duration::from_secs(10);
 const STEP: Duration = Duration::from_millis(5);
 
-fn asked_for() -> bool {
-    let asked = std::env::var_os("SYSTOLE_E2E").is_some_and(|value| value == "1");
-    if !asked {
-        println!("not run: needs root, openipmi, ipmitool and nftables; set SYSTOLE_E2E=1");
-    }
-    asked
-}
-
 /// Power commands of `ipmitool` to `ipmi_sim` switch the host.
 #[test]
 fn ipmitool_switches_hosts_through_ipmi_sim() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("ipmi", 2)
         .bmc(Bmc::IpmiSim)
         .persistent("/var/lib/lab-test")
@@ -76,9 +64,6 @@ fn ipmitool_switches_hosts_through_ipmi_sim() {
 /// The native fence agent, in the client's network, fences a host through `ipmi_sim`.
 #[test]
 fn the_fence_agent_fences_through_ipmi_sim() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("fence", 1).bmc(Bmc::IpmiSim).build().unwrap();
     lab.power_on_nodes().unwrap();
     let mut options = lab.fence_options("node1").unwrap();
@@ -106,9 +91,6 @@ fn the_fence_agent_fences_through_ipmi_sim() {
 
 #[test]
 fn an_address_that_moves_is_seen_to_move() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("move", 2).build().unwrap();
     lab.power_on_nodes().unwrap();
     let vip: Ipv4Addr = "10.77.0.250".parse().unwrap();
@@ -126,9 +108,6 @@ fn an_address_that_moves_is_seen_to_move() {
 
 #[test]
 fn lost_packets_and_one_way_links() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("loss", 2).build().unwrap();
     lab.power_on_nodes().unwrap();
     let ping = |from: &str, to: &str, count: u32| -> u32 {
@@ -153,9 +132,6 @@ fn lost_packets_and_one_way_links() {
 /// Files of a cluster's host are there before its first start, with the secret one secret.
 #[test]
 fn a_cluster_host_has_its_files() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster_with("files", 3, "    token: 700\n")
         .command(["sleep", "1000"])
         .build()
@@ -176,9 +152,6 @@ fn a_cluster_host_has_its_files() {
 /// Standard input of a command on a host comes from nowhere, so a tool that reads it ends.
 #[test]
 fn commands_do_not_wait_for_input() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("input", 1).bmc(Bmc::None).build().unwrap();
     lab.power_on_nodes().unwrap();
     assert_eq!(lab.sh("node1", "cat").unwrap(), "");

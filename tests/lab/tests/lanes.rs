@@ -1,7 +1,6 @@
-//! Slow operations do not delay others, and reloadable parameters do not cause a restart. Runs only
-//! in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Slow operations do not delay others, and reloadable parameters do not cause a restart.
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 /// An agent whose actions end only when the test allows it, so that the order of events does not
 /// depend on the machine's speed.
@@ -29,9 +28,6 @@ fn holders(cluster: &Cluster, file: &str) -> Vec<String> {
 
 #[test]
 fn a_slow_start_does_not_delay_the_recovery_of_another_resource() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("lanes", 3).persistent("/etc/init.d").content("/etc/init.d/slow", SLOW);
     let cluster = Cluster::start_lab(lab.build().expect("a lab (root, openipmi)"));
     for node in cluster.nodes() {
@@ -76,9 +72,6 @@ fn a_slow_start_does_not_delay_the_recovery_of_another_resource() {
 
 #[test]
 fn a_reloadable_parameter_is_changed_without_a_restart() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("reload", 2);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must(

@@ -1,5 +1,5 @@
-//! Programs that are linked with Corosync's libraries: Debian's unmodified tools and `libsam`, and a program that
-//! checks what members of a process group are told. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Programs that are linked with Corosync's libraries: Debian's unmodified tools and `libsam`, and
+//! a program that checks what members of a process group are told.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,9 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tests_lab::{
-    Cluster, asked_for, calls_program, client_libraries, group_program, guarded_program,
-};
+use tests_lab::{Cluster, calls_program, client_libraries, group_program, guarded_program};
 
 /// A cluster on whose hosts programs find our libraries, and the folder with these and with `group`.
 fn start(name: &str) -> (Cluster, tempfile::TempDir) {
@@ -58,9 +56,6 @@ fn interface(library: &Path) -> Vec<String> {
 
 #[test]
 fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     client_libraries(folder.path()).unwrap();
     for name in [
@@ -79,9 +74,6 @@ fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
 
 #[test]
 fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
-    if !asked_for() {
-        return;
-    }
     let (cluster, folder) = start("groups");
     let nodes = cluster.nodes().to_vec();
     let members = |node: &str, file: &str| {
@@ -158,9 +150,6 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
 
 #[test]
 fn tools_of_debian_work_as_they_are() {
-    if !asked_for() {
-        return;
-    }
     let (cluster, folder) = start("libraries");
     let run = |line: &str| cluster.sh("node1", &format!("/usr/sbin/corosync-{line}")).unwrap();
     let has = |text: &str, all: &[&str]| {
@@ -237,9 +226,6 @@ fn tools_of_debian_work_as_they_are() {
 
 #[test]
 fn libsam_starts_a_program_again_that_hangs_dies_or_loses_quorum() {
-    if !asked_for() {
-        return;
-    }
     let (cluster, folder) = start("libsam");
     let program = guarded_program(folder.path()).unwrap();
     let program = program.display();

@@ -1,9 +1,8 @@
-//! Several links between the nodes, with IPv4 and IPv6. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Several links between the nodes, with IPv4 and IPv6.
 
 use std::path::Path;
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 
@@ -34,9 +33,6 @@ fn repair(cluster: &Cluster) {
 
 #[test]
 fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
-    if !asked_for() {
-        return;
-    }
     let second = r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: fd77::\1/' $conf";
     let cluster = start("links", second);
     let works = |link| cluster.link_works("node1", link);
@@ -80,9 +76,6 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
 
 #[test]
 fn eight_links_with_both_kinds_of_addresses_work_and_one_is_enough() {
-    if !asked_for() {
-        return;
-    }
     let more = r#"
 number=$(hostname | tr -d a-z)
 for link in 1 2 3 4 5 6 7; do
@@ -110,9 +103,6 @@ done"#;
 
 #[test]
 fn a_good_link_is_used_in_place_of_a_slow_one_that_loses_much() {
-    if !asked_for() {
-        return;
-    }
     let second =
         r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' $conf";
     let cluster = start("lossy", second);

@@ -1,9 +1,8 @@
-//! What the environment file of a node says about that node. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! What the environment file of a node says about that node.
 
 use std::time::Duration;
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 /// The file that packages install.
 const LOGROTATE: &str = include_str!("../../../cli/systole/logrotate/systole");
@@ -21,9 +20,6 @@ fn crash(cluster: &Cluster, node: &str) -> String {
 
 #[test]
 fn the_log_is_rotated_and_goes_on_in_a_new_file() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("rotate", 1);
     let log = "/var/log/pacemaker/pacemaker.log";
     cluster.wait("there is a log", || cluster.sh("node1", &format!("test -s {log}")).is_ok());
@@ -42,9 +38,6 @@ fn the_log_is_rotated_and_goes_on_in_a_new_file() {
 
 #[test]
 fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("options", 2)
         .env("PCMK_node_start_state", "standby")
         .env("PCMK_fail_fast", "yes");
@@ -68,9 +61,6 @@ fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
 
 #[test]
 fn a_node_that_takes_its_host_down_can_leave_it_off() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("panic", 1).env("PCMK_fail_fast", "yes").env("PCMK_panic_action", "off");
     let cluster = Cluster::start_lab(lab.build().unwrap());
     let boots = || cluster.power_log().events().iter().filter(|event| event.on).count();

@@ -1,9 +1,9 @@
-//! The distributed lock manager, with GFS2, OCFS2 and LVM, on guests with kernels of their own and shared
-//! disks. Its daemon is linked with Corosync's libraries, and has the cluster fence lost nodes. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! The distributed lock manager, with GFS2, OCFS2 and LVM, on guests with kernels of their own and
+//! shared disks. Its daemon is linked with Corosync's libraries, and has the cluster fence lost
+//! nodes.
 
 use tempfile::TempDir;
-use tests_lab::{Guests, UNPACKED, asked_for, client_libraries};
+use tests_lab::{Guests, UNPACKED, client_libraries};
 
 /// The packages with the programs, and their libraries.
 const PACKAGES: [&str; 10] = [
@@ -236,9 +236,6 @@ impl Hosts {
 
 #[test]
 fn two_hosts_lock_and_write_one_file_system() {
-    if !asked_for() {
-        return;
-    }
     let hosts = Hosts::start("locks", 2);
     // A lock space of its own, as programs use it.
     hosts.on_all("dlm_tool join orders >/run/join.log 2>&1 &");
@@ -256,11 +253,7 @@ fn two_hosts_lock_and_write_one_file_system() {
 }
 
 #[test]
-#[ignore = "takes two minutes, and what it tests rarely changes"]
 fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
-    if !asked_for() {
-        return;
-    }
     let hosts = Hosts::start("volumes", 2);
     hosts.on_all(VOLUMES);
     for node in hosts.nodes() {
@@ -294,11 +287,7 @@ fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
 }
 
 #[test]
-#[ignore = "takes four minutes, and what it tests rarely changes"]
 fn three_hosts_write_one_file_through_pauses_partitions_and_losses() {
-    if !asked_for() {
-        return;
-    }
     let hosts = Hosts::start("writers", 3);
     let (cluster, all) = (&hosts.guests.cluster, hosts.nodes());
     hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 3 -J 8 /dev/ubda");

@@ -1,5 +1,6 @@
 //! The end-to-end tests, one module for each subject. They are one program, as linking one for each
-//! takes minutes; `cargo xtask test` runs the modules as processes of their own.
+//! takes minutes. All need root and Debian packages, and fail without them; `cargo xtask test --full`
+//! installs the packages and runs them.
 
 #![allow(clippy::unwrap_used)]
 

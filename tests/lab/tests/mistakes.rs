@@ -1,21 +1,18 @@
 //! Mistakes and full disks: the messages say what is wrong, where, and what to do, and nothing is
-//! lost. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! lost.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 /// Each mistake in `corosync.conf` is refused at the start with the file, the line and a remedy.
 #[test]
 fn a_wrong_corosync_conf_is_named_with_line_and_remedy() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster("conf", 3).command(["sleep", "1000"]).bmc(Bmc::None).build().unwrap();
     lab.power_on("node1").unwrap();
     let good = lab.sh("node1", "cat /etc/corosync/corosync.conf").unwrap();
@@ -71,9 +68,6 @@ fn a_wrong_corosync_conf_is_named_with_line_and_remedy() {
 /// affected.
 #[test]
 fn a_typo_in_the_cib_and_a_missing_agent() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("typo", 3);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");
@@ -181,9 +175,6 @@ impl Drop for SmallDisk {
 /// rejoin before there is free space, and is then updated by the others, which continue without it.
 #[test]
 fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("full", 3).build().unwrap();
     let folder = lab.disk("node3", Path::new("/var/lib/pacemaker")).unwrap();
     let disk = SmallDisk::new(folder.clone());
@@ -249,9 +240,6 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
 /// restored from the history, and the cluster can be stopped.
 #[test]
 fn an_erased_cib_is_restored_as_far_as_possible() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("erased", 3);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");

@@ -1,11 +1,10 @@
-//! An operator's changes to a running cluster. Runs only in the end-to-end
-//! run (`SYSTOLE_E2E=1`, as root).
+//! An operator's changes to a running cluster.
 
 #[path = "../../../cli/systole/tests/support/schema.rs"]
 mod schema;
 
 use schema::Schema;
-use tests_lab::{Cluster, Terminal, asked_for};
+use tests_lab::{Cluster, Terminal};
 
 /// Writes a file on a node.
 fn put(cluster: &Cluster, node: &str, path: &str, text: &str) {
@@ -71,9 +70,6 @@ fn watch(cluster: &Cluster) {
 
 #[test]
 fn a_configuration_is_applied_explained_and_watched() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("operator", 2);
     put(&cluster, "node1", "/run/site.xml", SITE);
     let look =
@@ -131,9 +127,6 @@ fn a_configuration_is_applied_explained_and_watched() {
 
 #[test]
 fn commands_wait_for_what_they_cause() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("waiting", 2);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create one ocf:systole:dummy --wait=60");
@@ -198,9 +191,6 @@ fn instances(cluster: &Cluster, clone: &str) -> (Vec<String>, Vec<String>) {
 
 #[test]
 fn a_clone_is_restarted_one_instance_after_the_other() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("rolling", 3);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create web ocf:systole:dummy op_sleep=1 --clone --wait=60");
@@ -248,9 +238,6 @@ fn standby_waits_for(cluster: &Cluster, node: &str, command: &str) {
 
 #[test]
 fn planned_changes_leave_enough_running_and_respect_holds() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("disruption", 3);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create web ocf:systole:dummy --clone --wait=60");
@@ -323,9 +310,6 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
 /// Those that need no cluster are checked in `cli/systole/tests/json.rs`.
 #[test]
 fn results_of_a_running_cluster_are_as_the_schema_says() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("results", 2);
     cluster.make_fence_devices();
     cluster.must("node1", "resource create one ocf:systole:dummy --wait=60");

@@ -1,6 +1,5 @@
-//! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`, upgraded
-//! under a running address, removed and purged; and a cluster that `pcs` makes on them. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`,
+//! upgraded under a running address, removed and purged; and a cluster that `pcs` makes on them.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -8,7 +7,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Lab, UNPACKED, asked_for, commands, systole};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Lab, UNPACKED, commands, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// What belongs to the cluster and not to the package.
@@ -93,9 +92,6 @@ fn web_server(cluster: &Cluster) {
 
 #[test]
 fn a_cluster_is_installed_upgraded_and_removed() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let shared = folder.path().display();
     let lab = Lab::builder("package", 2).packages().build().expect("a lab (root, systemd, dbus)");
@@ -221,11 +217,7 @@ fn make_debian(package: &str, folder: &Path) {
 }
 
 #[test]
-#[ignore = "takes minutes, and what it tests rarely changes"]
 fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
-    if !asked_for() {
-        return;
-    }
     let package = |version: &str| format!("{}/systole_{version}-1_*.deb", packages().display());
     let folder = tempfile::tempdir().unwrap();
     let system = folder.path().join("debian");
@@ -266,9 +258,6 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
 /// This is Debian's `rpm`, which does not know what the host has.
 #[test]
 fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("rpm", 1).packages().build().expect("a lab (root, systemd, dbus)");
     let cluster = boot(lab);
     let rpm = |words: &str| {
@@ -308,9 +297,6 @@ fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
 /// Corosync is that of Debian, with its own unit.
 #[test]
 fn one_package_replaces_only_pacemaker() {
-    if !asked_for() {
-        return;
-    }
     let unit = std::fs::read_to_string("/lib/systemd/system/corosync.service").unwrap();
     // The hosts have none of the machine's units.
     let unit = unit.replace("Requires=network-online.target\n", "").replace("PrivateTmp=yes\n", "");
@@ -338,11 +324,7 @@ fn one_package_replaces_only_pacemaker() {
 
 /// Needs the package `lintian`, which brings sixty others.
 #[test]
-#[ignore = "takes a minute, and what it tests rarely changes"]
 fn lintian_finds_no_errors() {
-    if !asked_for() {
-        return;
-    }
     let mut lintian = Command::new("lintian");
     lintian.args(["--allow-root", "--fail-on", "error", "--display-level", "error"]);
     // These would take most of the time. Manual pages have tests of their own, and spelling is not an error.
@@ -363,11 +345,7 @@ fn lintian_finds_no_errors() {
 /// `pk12util`, with which `pcs` moves the certificate of the cluster, derives keys in 600,000 rounds. That
 /// takes 5 s of processor time for each file, so a busy machine needs more than the usual time limits.
 #[test]
-#[ignore = "takes minutes, and what it tests rarely changes"]
 fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
-    if !asked_for() {
-        return;
-    }
     const WITNESS: &str = "node3";
     let mut lab = Lab::builder("pcsd", 3).packages().unit("network-online.target", "[Unit]\n");
     // The hosts have none of the machine's units.

@@ -1,15 +1,12 @@
-//! The commands on the manual's general pages: how to look, to change, and to do so without a cluster. Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root); needs Pacemaker's agents.
+//! The commands on the manual's general pages: how to look, to change, and to do so without a
+//! cluster. Needs Pacemaker's agents.
 
-use tests_lab::{Cluster, asked_for, commands};
+use tests_lab::{Cluster, commands};
 
 const COMPOSE: &str = "name: shop\nservices:\n  web: {image: \"shop:3\"}";
 
 #[test]
 fn the_commands_on_general_pages_work() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("pages", 2);
     cluster.must("node1", "property set stonith-enabled=false");
     for id in ["vip", "db", "database", "web"] {

@@ -1,11 +1,10 @@
 //! Changed and deleted addresses: stops use the parameters of the start, so that no old address is
-//! left on any host. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root); needs
-//! resource-agents.
+//! left on any host. Needs resource-agents.
 
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
-use tests_lab::{Cluster, PATIENCE, asked_for};
+use tests_lab::{Cluster, PATIENCE};
 
 const NATIVE: &str = "ocf:systole:vip";
 const DEBIANS: &str = "ocf:heartbeat:IPaddr2";
@@ -99,9 +98,6 @@ fn start_daemon(cluster: &Cluster, node: &str) {
 
 #[test]
 fn a_changed_address_replaces_the_old_one_and_a_deleted_one_is_gone() {
-    if !asked_for() {
-        return;
-    }
     let began = Instant::now();
     let cluster = Cluster::start("changed", 3);
     cluster.make_fence_devices();
@@ -134,9 +130,6 @@ fn a_changed_address_replaces_the_old_one_and_a_deleted_one_is_gone() {
 
 #[test]
 fn an_address_changed_or_deleted_while_its_daemon_is_dead_does_not_stay() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("unseen", 3);
     // Without fencing, a node whose daemon is dead counts as stopped. A constraint prevents the
     // others from starting the address.
@@ -167,9 +160,6 @@ fn an_address_changed_or_deleted_while_its_daemon_is_dead_does_not_stay() {
 
 #[test]
 fn an_address_changed_or_deleted_in_maintenance_mode_does_not_stay_after_it() {
-    if !asked_for() {
-        return;
-    }
     let began = Instant::now();
     let cluster = Cluster::start("upkeep", 3);
     cluster.make_fence_devices();
@@ -207,9 +197,6 @@ fn crm_resource(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
 
 #[test]
 fn the_tool_refuses_a_parameter_that_its_agent_would_not_take() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("refused", 1);
     cluster.must("node1", "property set stonith-enabled=false");
     for agent in [NATIVE, DEBIANS] {

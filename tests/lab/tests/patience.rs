@@ -1,19 +1,16 @@
-//! A node that stops responding and returns in time, and one that is off, as operators and clients see
-//! it. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! A node that stops responding and returns in time, and one that is off, as operators and clients
+//! see it.
 
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 #[test]
 fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
-    if !asked_for() {
-        return;
-    }
     // Long enough for a busy machine to look at the cluster in the meantime.
     let lab = Lab::cluster_with("patience", 3, "token: 20000\n").bmc(Bmc::IpmiSim);
     let cluster = Cluster::start_lab(lab.build().unwrap());

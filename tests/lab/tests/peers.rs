@@ -1,10 +1,9 @@
 //! `crm`, `pcs` and programs that monitor clusters, unmodified, on a running cluster of three
-//! nodes. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root); needs them unpacked,
-//! which `cargo xtask test` does.
+//! nodes. Needs them unpacked.
 
 use std::time::Duration;
 
-use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, UNPACKED, asked_for};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, UNPACKED};
 
 /// The programs start slowly, and some commands wait for the cluster.
 const LONG: Duration = Duration::from_secs(180);
@@ -105,9 +104,6 @@ impl Peers {
 
 #[test]
 fn crm_works() {
-    if !asked_for() {
-        return;
-    }
     let peers = Peers::start("crm");
     peers.says("crm status", "Online: [ node1 node2 node3 ]");
     peers.all(&[
@@ -248,9 +244,6 @@ fn crm_nodes(peers: &Peers) {
 
 #[test]
 fn pcs_works() {
-    if !asked_for() {
-        return;
-    }
     let peers = Peers::start("pcs");
     peers.says("pcs status", "Online: [ node1 node2 node3 ]");
     peers.says(
@@ -379,9 +372,6 @@ fn keep_log(cluster: &Cluster, node: &str) {
 
 #[test]
 fn crm_reads_the_history() {
-    if !asked_for() {
-        return;
-    }
     let peers = Peers::start("crmhist");
     peers.all(&["crm configure primitive p1 ocf:systole:dummy", "crm resource locate p1"]);
     peers.cluster.settle();
@@ -432,9 +422,6 @@ fn crm_reads_the_history() {
 
 #[test]
 fn programs_for_monitoring_read_the_tools() {
-    if !asked_for() {
-        return;
-    }
     let peers = Peers::start("exporter");
     peers.crm(&[
         "configure primitive r ocf:heartbeat:Dummy op monitor interval=5s",

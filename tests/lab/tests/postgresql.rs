@@ -1,13 +1,10 @@
-//! The primary of a database loses its power while a client inserts rows. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root); needs postgresql-15 and resource-agents.
+//! The primary of a database loses its power while a client inserts rows. Needs postgresql-15 and
+//! resource-agents.
 
-use tests_lab::{Postgresql, asked_for};
+use tests_lab::Postgresql;
 
 #[test]
 fn no_acknowledged_insert_is_lost() {
-    if !asked_for() {
-        return;
-    }
     let database = Postgresql::start().unwrap();
     let failover = database.cut_power_of_primary().unwrap();
     println!("{failover:?}");

@@ -1,11 +1,10 @@
-//! Quorum: partitions without a majority, and a cluster of two nodes. Runs only in the end-to-end
-//! run (`SYSTOLE_E2E=1`, as root).
+//! Quorum: partitions without a majority, and a cluster of two nodes.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{Bmc, Cluster, Lab, PATIENCE, asked_for};
+use tests_lab::{Bmc, Cluster, Lab, PATIENCE};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -13,9 +12,6 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// recovers.
 #[test]
 fn three_partitions_without_quorum_stop_resources_and_fence_nobody() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("parts", 3);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");
@@ -54,9 +50,6 @@ fn three_partitions_without_quorum_stop_resources_and_fence_nobody() {
 /// waits for the other (`wait_for_all`).
 #[test]
 fn two_nodes() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("two", 2);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");
@@ -115,9 +108,6 @@ fn two_nodes() {
 /// Corosync runs on all hosts, and has quorum all the time.
 #[test]
 fn on_corosync_a_daemon_that_starts_alone_waits_for_the_others() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster("new-daemon", 3).bmc(Bmc::None).command(["corosync", "-f"]);
     let cluster = Cluster::of(lab.build().unwrap());
     cluster.power_on_nodes().unwrap();

@@ -1,10 +1,9 @@
-//! Fencing is known to work before it is needed. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as
-//! root).
+//! Fencing is known to work before it is needed.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{BMC_PASSWORD, Cluster, asked_for};
+use tests_lab::{BMC_PASSWORD, Cluster};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// A device has to fail twice, with a pause in between, from each node.
@@ -38,9 +37,6 @@ fn start(name: &str) -> Cluster {
 
 #[test]
 fn a_dead_bmc_and_a_wrong_password_are_noticed_before_they_matter() {
-    if !asked_for() {
-        return;
-    }
     let since = Instant::now();
     let cluster = start("ready");
     let attribute = |value: &str| {
@@ -79,9 +75,6 @@ fn a_dead_bmc_and_a_wrong_password_are_noticed_before_they_matter() {
 
 #[test]
 fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start("drill");
     cluster.make_vip("vip", VIP, "");
     let watch = cluster.watch(VIP);

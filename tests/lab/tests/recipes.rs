@@ -1,6 +1,6 @@
-//! Recipes and other pages of the manual, with the commands that are there. Those for PostgreSQL and containers are
-//! run by `postgresql` and `container`, some for emergencies, a witness and the journal by `running`, `witness` and
-//! `journal`, and those of general pages by `pages`. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Recipes and other pages of the manual, with the commands that are there. Those for PostgreSQL
+//! and containers are run by `postgresql` and `container`, some for emergencies, a witness and the
+//! journal by `running`, `witness` and `journal`, and those of general pages by `pages`.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -8,8 +8,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use tests_lab::{
-    BMC_USER, Bmc, CLIENT, Cluster, Guest, Lab, ONE_NODE, SharedDisk, UNPACKED, asked_for,
-    commands, systole,
+    BMC_USER, Bmc, CLIENT, Cluster, Guest, Lab, ONE_NODE, SharedDisk, UNPACKED, commands, systole,
 };
 
 const CONF: &str = "/etc/corosync/corosync.conf";
@@ -102,9 +101,6 @@ fn look_around(cluster: &Cluster) {
 /// nginx is a unit of the hosts, and then a resource with an agent of its own.
 #[test]
 fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
-    if !asked_for() {
-        return;
-    }
     let (address, server) = (
         include_str!("../../../manual/src/virtual-ip.md"),
         include_str!("../../../manual/src/web-server.md"),
@@ -157,9 +153,6 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
 /// them.
 #[test]
 fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
-    if !asked_for() {
-        return;
-    }
     let page = include_str!("../../../manual/src/fencing.md");
     let lab = Cluster::lab("devices", 2).bmc(Bmc::Embedded);
     let cluster = Cluster::start_lab(lab.build().unwrap());
@@ -190,9 +183,6 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
 
 #[test]
 fn a_database_moves_with_its_disk_and_its_address() {
-    if !asked_for() {
-        return;
-    }
     let page = include_str!("../../../manual/src/mariadb.md");
     let disk = SharedDisk::with_size(512 << 20).unwrap();
     let conf = fs::read_to_string("/etc/mysql/mariadb.conf.d/50-server.cnf").unwrap();
@@ -227,9 +217,6 @@ fn a_database_moves_with_its_disk_and_its_address() {
 
 #[test]
 fn a_database_runs_only_at_the_site_with_the_ticket() {
-    if !asked_for() {
-        return;
-    }
     let page = include_str!("../../../manual/src/two-sites.md");
     let cluster = Cluster::start("site", 1);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -247,9 +234,6 @@ fn a_database_runs_only_at_the_site_with_the_ticket() {
 
 #[test]
 fn an_iscsi_target_moves_with_its_disk_and_its_address() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let disk = folder.path().join("disk");
     fs::write(&disk, vec![0; 1 << 20]).unwrap();
@@ -285,11 +269,7 @@ const EMPTY: &str = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch=
 /// In a guest, as this machine's kernel has no NFS server. Starting a program takes long there, so the
 /// configuration is made outside, and only the first monitors are run.
 #[test]
-#[ignore = "takes minutes, and what it tests rarely changes"]
 fn an_nfs_server_is_started_and_stopped_with_its_disk_and_its_address() {
-    if !asked_for() {
-        return;
-    }
     let page = include_str!("../../../manual/src/nfs.md");
     let folder = tempfile::Builder::new().prefix("nfs-").tempdir().unwrap();
     let path = folder.path();
@@ -389,9 +369,6 @@ fn hypervisors(folder: &Path) -> Cluster {
 /// The machine does not shut down when it is told to, so it is switched off when the stop has waited long enough.
 #[test]
 fn a_virtual_machine_migrates_and_is_recovered() {
-    if !asked_for() {
-        return;
-    }
     let page = include_str!("../../../manual/src/virtual-machines.md");
     let folder = tempfile::tempdir().unwrap();
     let shared = folder.path().display();

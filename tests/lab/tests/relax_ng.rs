@@ -1,13 +1,12 @@
 //! The RELAX NG files generated from the grammar accept the same CIBs as the native validation,
-//! according to `xmllint`. Runs only in the end-to-end run (`SYSTOLE_E2E=1`); needs libxml2-utils.
-//! `SYSTOLE_CIBS` names folders, with colons between them, whose CIBs are compared as well.
+//! according to `xmllint`. Needs libxml2-utils. `SYSTOLE_CIBS` names folders, with colons between
+//! them, whose CIBs are compared as well.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cib_schema::{Schema, relax_ng, validate};
 use cib_xml::Doc;
-use tests_lab::asked_for;
 
 const SCHEMAS: [&str; 5] =
     ["pacemaker-1.0", "pacemaker-2.10", "pacemaker-3.0", "pacemaker-3.10", "pacemaker-4.0"];
@@ -88,9 +87,6 @@ fn allows(folder: &Path, schema: Schema, cib: &Path) -> bool {
 
 #[test]
 fn single_elements_are_judged_alike() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cib.xml");
     let mut good = 0;

@@ -1,5 +1,4 @@
-//! Nodes of different releases, as operators and clients see them. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Nodes of different releases, as operators and clients see them.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -8,7 +7,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use membership_base::PROTOCOL;
-use tests_lab::{ArpWatch, Bmc, Cluster, Lab, LabBuilder, Postgresql, asked_for, systole};
+use tests_lab::{ArpWatch, Bmc, Cluster, Lab, LabBuilder, Postgresql, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -99,9 +98,6 @@ fn under_load(cluster: &Cluster, written: &AtomicU32, upgrade: impl FnOnce()) {
 
 #[test]
 fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start_lab(lab("releases").build().unwrap());
     let watch = put_to_use(&cluster);
     let (since, written) = (Instant::now(), AtomicU32::new(0));
@@ -134,15 +130,9 @@ fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
 /// At first, the DC is of the earlier version and directs nodes of this one. Then it is restarted, and one of
 /// them directs it.
 #[test]
-#[ignore = "'cargo xtask previous' runs it, with an earlier version that it builds"]
 fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
-    if !asked_for() {
-        return;
-    }
-    let Some(earlier) = std::env::var_os("SYSTOLE_PREVIOUS") else {
-        println!("not run: needs an earlier version; use 'cargo xtask previous'");
-        return;
-    };
+    let earlier = std::env::var_os("SYSTOLE_PREVIOUS");
+    let earlier = earlier.expect("SYSTOLE_PREVIOUS is set, as by 'cargo xtask previous'");
     let [earlier, current] =
         [PathBuf::from(earlier), systole()].map(|program| program.canonicalize().unwrap());
     let lab = lab_of("previous", Path::new(PROGRAM)).link(PROGRAM, &earlier);
@@ -184,9 +174,6 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
 
 #[test]
 fn a_database_loses_no_acknowledged_insert_while_its_cluster_is_upgraded() {
-    if !asked_for() {
-        return;
-    }
     let database = Postgresql::start_lab(lab("releases-pgsql")).unwrap();
     let cluster = &database.cluster;
     let since = Instant::now();

@@ -1,11 +1,10 @@
-//! Changes of `corosync.conf` in a running cluster. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Changes of `corosync.conf` in a running cluster.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Instant;
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -57,9 +56,6 @@ fn started(cluster: &Cluster) -> String {
 
 #[test]
 fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
-    if !asked_for() {
-        return;
-    }
     let cluster = three_of_four("reload");
     let watch = cluster.watch(VIP);
     let owner = cluster.wait_owner(&watch, None);
@@ -158,9 +154,6 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
 
 #[test]
 fn links_votes_and_timeouts_change_while_everything_runs() {
-    if !asked_for() {
-        return;
-    }
     let cluster = three_of_four("change");
     let all = ["node1", "node2", "node3"];
     let watch = cluster.watch(VIP);
@@ -232,9 +225,6 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
 
 #[test]
 fn a_node_joins_with_a_token_and_is_removed_again() {
-    if !asked_for() {
-        return;
-    }
     let cluster = three_of_four("join");
     let watch = cluster.watch(VIP);
     let owner = cluster.wait_owner(&watch, None);

@@ -1,11 +1,10 @@
-//! Tools on a host that is not a node (`remote-tls-port`). Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Tools on a host that is not a node (`remote-tls-port`).
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use tests_lab::{CLIENT, Cluster, PASSWORD, asked_for};
+use tests_lab::{CLIENT, Cluster, PASSWORD};
 
 /// Makes an authority with certificates for the first node and for an administrator, and one of a
 /// stranger, as the documentation of Pacemaker describes it.
@@ -51,9 +50,6 @@ fn from_afar(cluster: &Cluster, folder: &Path, environment: &str, command: &str)
 
 #[test]
 fn members_of_the_group_reach_the_cib_from_another_host_and_nobody_else_does() {
-    if !asked_for() {
-        return;
-    }
     let made = certificates();
     let file = |name: &str| made.path().join(name);
     let lab = Cluster::lab("afar", 1)

@@ -1,11 +1,11 @@
-//! How the cluster handles standby, maintenance, power loss and an orderly shutdown of a remote node, and
-//! one that another cluster uses as well. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! How the cluster handles standby, maintenance, power loss and an orderly shutdown of a remote
+//! node, and one that another cluster uses as well.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Cluster, Lab, ONE_NODE, UNPACKED, asked_for};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Cluster, Lab, ONE_NODE, UNPACKED};
 
 use crate::remote_nodes::{INSTALL, START};
 use crate::remote_of_pacemaker::{AGENTS, make_agent};
@@ -353,9 +353,6 @@ impl Site {
 
 #[test]
 fn a_remote_node_is_treated_like_a_cluster_node() {
-    if !asked_for() {
-        return;
-    }
     let site = Site::start("life", "exec systole remote");
     let cluster = &site.cluster;
     for node in cluster.nodes() {
@@ -386,9 +383,6 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
 
 #[test]
 fn so_is_one_with_the_daemon_of_debian() {
-    if !asked_for() {
-        return;
-    }
     let daemon = format!("UNPACKED={UNPACKED}\n{INSTALL}{START}");
     let site = Site::start("debian", &daemon);
     site.is_managed();

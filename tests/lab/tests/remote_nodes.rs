@@ -1,12 +1,11 @@
-//! Remote nodes that run Debian's `pacemaker-remoted`, unmodified, and how a host with `systole remote`
-//! becomes one. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Remote nodes that run Debian's `pacemaker-remoted`, unmodified, and how a host with `systole
+//! remote` becomes one.
 
 use std::process::Command;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use tests_lab::{CLIENT, Cluster, UNPACKED, asked_for};
+use tests_lab::{CLIENT, Cluster, UNPACKED};
 
 /// A shell becomes one on a host where the package is installed.
 pub(crate) const INSTALL: &str = r#"
@@ -217,9 +216,6 @@ impl Site {
 
 #[test]
 fn a_connection_says_what_is_wrong_until_it_works() {
-    if !asked_for() {
-        return;
-    }
     let site = Site::new("link", 1);
     site.cluster.must("node1", "property set stonith-enabled=false");
     site.start_remoted("export PCMK_authkey_location=${PCMK_authkey_location%authkey}other\n");
@@ -233,9 +229,6 @@ fn a_connection_says_what_is_wrong_until_it_works() {
 
 #[test]
 fn certificates_take_the_place_of_the_key() {
-    if !asked_for() {
-        return;
-    }
     let keys = tempfile::tempdir().unwrap();
     let folder = |name: &str| keys.path().join(name).display().to_string();
     for name in ["ours", "theirs"] {
@@ -283,9 +276,6 @@ fn certificates_take_the_place_of_the_key() {
 
 #[test]
 fn resources_run_on_a_remote_node_as_on_any_other() {
-    if !asked_for() {
-        return;
-    }
     let site = Site::new("remote", 2);
     site.cluster.make_fence_devices();
     site.start_remoted("");
@@ -366,9 +356,6 @@ fn add_far(cluster: &Cluster, verb: &str) {
 
 #[test]
 fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
-    if !asked_for() {
-        return;
-    }
     let boot = "[ $(hostname) != far ] || exec sleep infinity; sleep 1; exec systole daemon";
     let lab = Cluster::lab("token", 2).command(["sh", "-c", boot]).outsider("far");
     let cluster = Cluster::start_lab(lab.secret(KEY, "the key of this test").build().unwrap());

@@ -1,12 +1,12 @@
-//! `systole remote` as a remote node of a cluster with Debian's Pacemaker and Corosync. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root); needs Pacemaker unpacked, which `cargo xtask test` does.
+//! `systole remote` as a remote node of a cluster with Debian's Pacemaker and Corosync. Needs
+//! Pacemaker unpacked.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, asked_for};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab};
 
 const REMOTE: &str = "remote1";
 const FOLDER: &str = "/var/lib/pacemaker/cib";
@@ -234,9 +234,6 @@ impl Field {
 
 #[test]
 fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
-    if !asked_for() {
-        return;
-    }
     let field = Field::start();
     field.wait_on("app", REMOTE);
     // What the agent has asked and said there has reached the cluster.

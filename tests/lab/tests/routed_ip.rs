@@ -1,5 +1,5 @@
-//! An address that moves between subnets with its route, which Debian's `bird` announces, as in the manual. Runs
-//! only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! An address that moves between subnets with its route, which Debian's `bird` announces, as in the
+//! manual.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{Bmc, CLIENT, Cluster, Lab, asked_for, commands};
+use tests_lab::{Bmc, CLIENT, Cluster, Lab, commands};
 
 const PAGE: &str = include_str!("../../../manual/src/routed-ip.md");
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 3, 0, 100);
@@ -55,9 +55,6 @@ fn lab() -> Lab {
 
 #[test]
 fn clients_reach_an_address_that_has_moved_to_another_subnet() {
-    if !asked_for() {
-        return;
-    }
     let lab = lab();
     lab.power_on(ROUTER).unwrap();
     lab.sh(ROUTER, ROUTING).unwrap();

@@ -1,9 +1,8 @@
-//! What operators meet less often in a running cluster. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root); needs Pacemaker's agents.
+//! What operators meet less often in a running cluster. Needs Pacemaker's agents.
 
 use std::net::Ipv4Addr;
 
-use tests_lab::{BMC_PASSWORD, Cluster, asked_for, commands};
+use tests_lab::{BMC_PASSWORD, Cluster, commands};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -29,9 +28,6 @@ fn wait_place(cluster: &Cluster, resource: &str) -> String {
 
 #[test]
 fn a_resource_is_failed_by_hand_and_recovered() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("by-hand", 2);
     cluster.make_fence_devices();
     cluster.must("node1", "resource create db ocf:systole:dummy op monitor interval=10s");
@@ -77,9 +73,6 @@ fn is_released_from_its_node(cluster: &Cluster) {
 
 #[test]
 fn a_node_that_cannot_leave_says_why() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("detained", 3);
     cluster.make_fence_devices();
     for id in ["first", "second"] {
@@ -115,9 +108,6 @@ fn a_node_that_cannot_leave_says_why() {
 /// As many older installations have it; Pacemaker then uses the host names.
 #[test]
 fn nodes_with_addresses_only_are_called_by_their_host_names() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("addresses", 3).build().unwrap();
     for node in lab.nodes() {
         let file = lab.disk(node, "/etc/corosync/corosync.conf".as_ref()).unwrap();
@@ -149,9 +139,6 @@ fn nodes_with_addresses_only_are_called_by_their_host_names() {
 /// With an agent that hands over its state.
 #[test]
 fn a_resource_is_migrated_live_by_its_agent() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("migration", 2);
     cluster.make_fence_devices();
     cluster.must(
@@ -183,9 +170,6 @@ fn is_quorate(cluster: &Cluster, node: &str) -> Option<bool> {
 /// The BMC of a lost node is dead as well, so nobody but the operator can know that the node is down.
 #[test]
 fn an_operator_helps_a_cluster_that_cannot_help_itself() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::of(Cluster::lab("helpless", 2).build().unwrap());
     cluster.power_on("node1").unwrap();
     cluster.wait("node1 waits for node2", || is_quorate(&cluster, "node1") == Some(false));

@@ -1,11 +1,10 @@
-//! Fencing by messages on shared disks, together with Debian's `sbd` and `fence_sbd`. Runs only in the
-//! end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Fencing by messages on shared disks, together with Debian's `sbd` and `fence_sbd`.
 
 use std::fs::{self, File};
 use std::process::Command;
 use std::time::Duration;
 
-use tests_lab::{Cluster, Guest, LabBuilder, ONE_NODE, SharedDisk, UNPACKED, asked_for, libraries};
+use tests_lab::{Cluster, Guest, LabBuilder, ONE_NODE, SharedDisk, UNPACKED, libraries};
 
 fn foreign() -> String {
     format!("{UNPACKED}/sbd/usr/sbin/sbd")
@@ -27,9 +26,6 @@ fn run(words: &[&str]) -> String {
 
 #[test]
 fn sbd_and_systole_read_what_the_other_one_writes() {
-    if !asked_for() {
-        return;
-    }
     let disk = SharedDisk::new().unwrap();
     let (ours, theirs) = (systole(), foreign());
     let ours = |words: &[&str]| run(&[&[&*ours, "sbd", "-d", disk.path()], words].concat());
@@ -54,9 +50,6 @@ fn sbd_and_systole_read_what_the_other_one_writes() {
 /// Writes to a frozen file system wait in the kernel, as those to a disk whose path is lost.
 #[test]
 fn a_fence_is_reported_while_one_of_three_disks_hangs() {
-    if !asked_for() {
-        return;
-    }
     let script = "
         mount -t tmpfs new /mnt
         cd /mnt
@@ -124,9 +117,6 @@ fn is_fenced_by_disk(cluster: &Cluster) {
 
 #[test]
 fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
-    if !asked_for() {
-        return;
-    }
     let disks =
         [SharedDisk::new().unwrap(), SharedDisk::new().unwrap(), SharedDisk::new().unwrap()];
     let cluster = Cluster::start_lab(watchers("sbd", &disks).build().unwrap());
@@ -204,9 +194,6 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
 
 #[test]
 fn pcs_and_crm_use_the_disks() {
-    if !asked_for() {
-        return;
-    }
     let (disk, other) = ([SharedDisk::new().unwrap()], SharedDisk::new().unwrap());
     let lab = watchers("sbd-peers", &disk).peers().unwrap();
     let cluster = Cluster::start_lab(lab.build().unwrap());
@@ -234,9 +221,6 @@ fn pcs_and_crm_use_the_disks() {
 /// In a guest with a kernel and a watchdog of its own.
 #[test]
 fn a_node_with_a_watchdog_says_when_it_ends_and_its_sender_need_not_wait() {
-    if !asked_for() {
-        return;
-    }
     let folder = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();
     let path = folder.path();
     fs::write(path.join("corosync.conf"), ONE_NODE).unwrap();

@@ -1,10 +1,9 @@
 //! Nothing that is configured is ignored in silence, and the log is where the configuration says.
-//! Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 /// The ring logs to its own file, and has a setting without effect.
 const BOOT: &str = r"
@@ -45,9 +44,6 @@ fn cluster() -> Cluster {
 
 #[test]
 fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operators_look() {
-    if !asked_for() {
-        return;
-    }
     let cluster = cluster();
     let run = |command: &str| cluster.sh("node1", command).unwrap();
 
@@ -174,9 +170,6 @@ fn configure(lab: &Lab, from: &str, to: &str) {
 
 #[test]
 fn the_files_of_an_older_installation_mean_what_they_meant() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster("older", 1).bmc(Bmc::None);
     let lab = lab.content("/var/lib/pacemaker/cib/cib.xml", OLD_CIB).build().unwrap();
     configure(&lab, "transport: knet", "transport: udpu");
@@ -196,9 +189,6 @@ fn the_files_of_an_older_installation_mean_what_they_meant() {
 /// Debian has a host's own name stand for such an address.
 #[test]
 fn a_node_says_that_others_cannot_reach_its_loopback_address() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::cluster_with("loopback", 2, "    ip_version: ipv4\n").bmc(Bmc::None);
     let cluster = Cluster::of(lab.build().unwrap());
     configure(&cluster, "ring0_addr: 10.77.0.1", "ring0_addr: localhost");

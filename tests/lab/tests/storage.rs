@@ -1,9 +1,9 @@
-//! Nodes are cut off from shared disks by SCSI reservations (User-Mode Linux, with Linux's own iSCSI
-//! target). Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Nodes are cut off from shared disks by SCSI reservations (User-Mode Linux, with Linux's own
+//! iSCSI target).
 
 use std::fs;
 
-use tests_lab::{Guest, UNPACKED, asked_for};
+use tests_lab::{Guest, UNPACKED};
 
 const GUEST: &str =
     concat!(include_str!("../guests/disks.sh"), include_str!("../guests/storage.sh"));
@@ -98,9 +98,6 @@ fn tells(told: &str, lines: &[&str]) {
 
 #[test]
 fn a_node_that_was_cut_off_from_a_shared_disk_by_fence_scsi_can_no_longer_write() {
-    if !asked_for() {
-        return;
-    }
     let told = story(&["debian=alpha,beta", "until=fenced"]);
     tells(&told, CUT_OFF);
 }
@@ -108,9 +105,6 @@ fn a_node_that_was_cut_off_from_a_shared_disk_by_fence_scsi_can_no_longer_write(
 /// Here beta has the built-in agent, and two paths to the disk.
 #[test]
 fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
-    if !asked_for() {
-        return;
-    }
     let told = story(&["debian=alpha", "paths=2"]);
     tells(&told, CUT_OFF);
     let returned = [
@@ -130,11 +124,7 @@ fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
 
 /// As it takes a minute: `cargo test … --test end-to-end -- --ignored storage::`.
 #[test]
-#[ignore = "takes a minute, and what it tests rarely changes"]
 fn fence_mpath_registers_all_paths_and_cuts_a_lost_node_off() {
-    if !asked_for() {
-        return;
-    }
     let script =
         concat!(include_str!("../guests/disks.sh"), include_str!("../guests/multipath.sh"));
     let folder = tempfile::Builder::new().prefix("multipath-").tempdir().unwrap();

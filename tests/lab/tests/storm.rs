@@ -1,23 +1,18 @@
-//! Several nodes must be fenced at the same time, including the DC. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root).
+//! Several nodes must be fenced at the same time, including the DC.
 
 use std::time::{Duration, Instant};
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 #[test]
 fn nodes_that_fail_to_stop_at_once_are_fenced_and_come_back() {
-    if asked_for() {
-        storm("storm", 3);
-    }
+    storm("storm", 3);
 }
 
 /// Nobody is left to fence the last node until the other one is back.
 #[test]
 fn no_node_of_two_stays_off() {
-    if asked_for() {
-        storm("storm2", 2);
-    }
+    storm("storm2", 2);
 }
 
 fn storm(name: &str, count: usize) {
@@ -60,9 +55,6 @@ fn storm(name: &str, count: usize) {
 /// checks, and parameters that the agent refuses.
 #[test]
 fn a_mistyped_agent_or_parameter_has_nobody_fenced() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("typos", 3);
     cluster.make_fence_devices();
     cluster.settle();
@@ -87,9 +79,6 @@ fn a_mistyped_agent_or_parameter_has_nobody_fenced() {
 /// After two nodes were fenced because of a resource, it is blocked, and the status shows why.
 #[test]
 fn a_resource_that_cannot_be_stopped_is_blocked_after_two_fences() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("brake", 3);
     let everywhere = cluster.nodes().join(",");
     cluster.make_fence_devices();

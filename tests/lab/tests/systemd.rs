@@ -1,11 +1,10 @@
 //! systemd units as resources, on hosts that run systemd and start the cluster daemon as a unit.
-//! Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
 
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 /// A unit that systemd would restart, unless the cluster prevents it.
 const STEADY: &str = "[Service]\nExecStart=/bin/sleep 1111\nRestart=always\nRestartSec=0\n";
@@ -89,9 +88,6 @@ fn active_on(cluster: &Cluster, unit: &str) -> Vec<String> {
 
 #[test]
 fn units_are_started_watched_moved_and_stopped() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start();
     cluster.make_fence_devices();
     for node in cluster.nodes() {
@@ -163,9 +159,6 @@ fn units_are_started_watched_moved_and_stopped() {
 
 #[test]
 fn slow_units_are_waited_for() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");
     for id in ["slow", "once"] {
@@ -188,9 +181,6 @@ fn slow_units_are_waited_for() {
 
 #[test]
 fn units_that_cannot_run_are_named_with_the_reason() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create broken systemd:broken");
@@ -222,9 +212,6 @@ fn units_that_cannot_run_are_named_with_the_reason() {
 /// `systole cluster` and `systole cib`.
 #[test]
 fn the_operator_controls_the_cluster_and_its_configuration() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");
     the_files_of_a_cluster(&cluster);

@@ -1,6 +1,5 @@
 //! From Debian's Pacemaker and Corosync to Systole and back, on the same files and without a
-//! restart of any resource. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root); needs
-//! Pacemaker unpacked, which `cargo xtask test` does.
+//! restart of any resource. Needs Pacemaker unpacked.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
@@ -8,7 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, asked_for, systole};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const FOLDER: &str = "/var/lib/pacemaker/cib";
@@ -149,9 +148,6 @@ fn assert_same_plans(cluster: &Cluster) {
 
 #[test]
 fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
-    if !asked_for() {
-        return;
-    }
     let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ledger");
     std::fs::write(&agent, AGENT).unwrap();
     std::fs::set_permissions(&agent, std::fs::Permissions::from_mode(0o755)).unwrap();

@@ -1,11 +1,11 @@
 //! Tools that need a running cluster: secrets, the monitor in the background, Corosync's tools, and
-//! manual fencing. Their XML output must be valid. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root); needs libxml2-utils, resource-agents and Pacemaker's agents.
+//! manual fencing. Their XML output must be valid. Needs libxml2-utils, resource-agents and
+//! Pacemaker's agents.
 
 use std::process::Command;
 use std::time::Duration;
 
-use tests_lab::{Cluster, asked_for};
+use tests_lab::Cluster;
 
 const LONG: Duration = Duration::from_secs(60);
 const SECRET: &str = "open sesame";
@@ -56,9 +56,6 @@ impl Tools {
 
 #[test]
 fn secrets_are_kept_beside_the_cib_and_reach_agents() {
-    if !asked_for() {
-        return;
-    }
     let tools = Tools::start("secrets", 3);
     let cluster = &tools.0;
     // With the levels 10 and 20, this agent is slow or fails.
@@ -160,9 +157,6 @@ fn missing_and_changed(tools: &Tools) {
 
 #[test]
 fn a_monitor_runs_in_the_background() {
-    if !asked_for() {
-        return;
-    }
     let tools = Tools::start("monitor", 2);
     let cluster = &tools.0;
     let page = "/run/page.html";
@@ -217,9 +211,6 @@ fn a_monitor_runs_in_the_background() {
 
 #[test]
 fn tools_for_members_and_fencing_support_all_queries() {
-    if !asked_for() {
-        return;
-    }
     let tools = Tools::start("tools", 2);
     tools.says("corosync-quorumtool -s -p", &["Quorate:          Yes", "NR node1 (local)"]);
     tools.says("corosync-quorumtool -l -i -oi", &["10.77.0.1", "10.77.0.2"]);

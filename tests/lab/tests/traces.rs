@@ -1,8 +1,7 @@
-//! The traces of a failover, as a collector gets them. Runs only in the end-to-end run (`SYSTOLE_E2E=1`,
-//! as root).
+//! The traces of a failover, as a collector gets them.
 
 use serde_json::{Value, json};
-use tests_lab::{CLIENT, Cluster, UNPACKED, asked_for, systole};
+use tests_lab::{CLIENT, Cluster, UNPACKED, systole};
 
 /// A collector that takes nothing but what the protocol defines. (Others ignore what they do not know.)
 const COLLECTOR: &str = r#"
@@ -69,9 +68,6 @@ fn attribute<'a>(span: &'a Value, key: &str) -> &'a Value {
 
 #[test]
 fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
-    if !asked_for() {
-        return;
-    }
     let program = systole().with_file_name("systole-web");
     assert!(program.is_file(), "{} has to be built first", program.display());
     let lab = Cluster::lab("traces", 3).tool("systole-web", program);

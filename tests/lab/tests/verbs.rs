@@ -1,10 +1,10 @@
-//! The manual's map of verbs against the programs that it is about. Runs only in the end-to-end run
-//! (`SYSTOLE_E2E=1`, as root); needs `crmsh` and `pcs` unpacked, which `cargo xtask test` does.
+//! The manual's map of verbs against the programs that it is about. Needs `crmsh` and `pcs`
+//! unpacked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use tests_lab::{UNPACKED, asked_for};
+use tests_lab::UNPACKED;
 
 const PAGE: &str = include_str!("../../../manual/src/verbs.md");
 
@@ -47,9 +47,6 @@ fn missing(column: usize, program: &str, verbs: &[(String, String)]) -> Vec<Stri
 
 #[test]
 fn every_verb_of_pcs_and_crm_is_in_the_manual() {
-    if !asked_for() {
-        return;
-    }
     let mut ask = Command::new("/usr/bin/python3");
     let modules = format!("{UNPACKED}/pcs/usr/lib/python3/dist-packages");
     let told = ask.env("PYTHONPATH", modules).args(["-c", COMPLETED]).output().unwrap();

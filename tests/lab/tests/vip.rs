@@ -1,10 +1,10 @@
 //! Moves of an address: planned, and after its node has lost power, hangs or is isolated, as seen
-//! by a client. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! by a client.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{ArpWatch, Cluster, asked_for};
+use tests_lab::{ArpWatch, Cluster};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -24,23 +24,16 @@ exec systole daemon --on-corosync";
 
 #[test]
 fn the_address_is_on_one_node_at_a_time_whatever_happens() {
-    if asked_for() {
-        moves_and_failures(&Cluster::start("vip", 3));
-    }
+    moves_and_failures(&Cluster::start("vip", 3));
 }
 
 #[test]
 fn the_same_holds_with_the_membership_of_corosync() {
-    if asked_for() {
-        let lab = Cluster::lab("vip-corosync", 3).command(["sh", "-c", ON_COROSYNC]).build();
-        let cluster = Cluster::start_lab(lab.unwrap());
-        let groups = cluster.exec("node1", &["/usr/sbin/corosync-cpgtool"], PATIENCE).unwrap();
-        assert!(
-            groups.stdout.contains("systole:lab"),
-            "the daemons are a process group: {groups:?}"
-        );
-        moves_and_failures(&cluster);
-    }
+    let lab = Cluster::lab("vip-corosync", 3).command(["sh", "-c", ON_COROSYNC]).build();
+    let cluster = Cluster::start_lab(lab.unwrap());
+    let groups = cluster.exec("node1", &["/usr/sbin/corosync-cpgtool"], PATIENCE).unwrap();
+    assert!(groups.stdout.contains("systole:lab"), "the daemons are a process group: {groups:?}");
+    moves_and_failures(&cluster);
 }
 
 fn moves_and_failures(cluster: &Cluster) {
@@ -93,9 +86,6 @@ fn moves_and_failures(cluster: &Cluster) {
 
 #[test]
 fn a_lost_address_is_recovered_long_before_its_monitor_is_due() {
-    if !asked_for() {
-        return;
-    }
     const SIDE: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 100);
     let cluster = Cluster::start("vip-lost", 2);
     cluster.make_fence_devices();

@@ -1,10 +1,9 @@
-//! Two nodes, and a third machine that only votes: where others run Corosync without Pacemaker. Runs
-//! only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! Two nodes, and a third machine that only votes: where others run Corosync without Pacemaker.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Bmc, Cluster, Lab, asked_for};
+use tests_lab::{Bmc, Cluster, Lab};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -45,9 +44,6 @@ fn status_has(cluster: &Cluster, text: &str) -> bool {
 
 #[test]
 fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start("votes-only");
     cluster.make_vip("vip", VIP, "");
     let watch = cluster.watch(VIP);
@@ -89,9 +85,6 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
 
 #[test]
 fn a_node_that_only_votes_can_do_more_later_and_the_other_way_round() {
-    if !asked_for() {
-        return;
-    }
     let cluster = start("votes-change");
     let since = Instant::now();
     let edit = |nodes: &[&str], script: &str| {

@@ -1,9 +1,8 @@
-//! The watchdogs of hosts with kernels of their own (User-Mode Linux and its `softdog`). Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! The watchdogs of hosts with kernels of their own (User-Mode Linux and its `softdog`).
 
 use std::fs;
 
-use tests_lab::{Guest, Loss, ONE_NODE, UNPACKED, Watchdogs, asked_for};
+use tests_lab::{Guest, Loss, ONE_NODE, UNPACKED, Watchdogs};
 
 const GUEST: &str = include_str!("../guests/watchdog.sh");
 
@@ -19,9 +18,6 @@ fn story(argument: &str) -> String {
 
 #[test]
 fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
-    if !asked_for() {
-        return;
-    }
     let told = story("crash=no");
     // `pcs stonith sbd watchdog list`: it finds the watchdog, which the daemon goes on feeding.
     assert!(told.contains("\n  /dev/watchdog1\n"), "{told}");
@@ -34,9 +30,6 @@ fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
 /// `SBD_TIMEOUT_ACTION=off`, after a crash of the daemon (`PCMK_fail_fast`).
 #[test]
 fn a_host_that_ends_itself_can_stay_off() {
-    if !asked_for() {
-        return;
-    }
     let told = story("crash=yes");
     assert!(told.contains("the daemon crashes"), "{told}");
     assert!(!told.contains("the host has started again"), "{told}");
@@ -46,9 +39,6 @@ fn a_host_that_ends_itself_can_stay_off() {
 /// Without any fence device. The others cannot ask whether the node is down.
 #[test]
 fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
-    if !asked_for() {
-        return;
-    }
     let nodes = Watchdogs::start("watchdogs", "5s").expect("a lab (root, user-mode-linux)");
     for loss in [Loss::Network, Loss::Power] {
         let recovery = nodes.lose(loss).unwrap();

@@ -1,10 +1,9 @@
-//! `systole-web` on a running cluster, asked with curl from another host. Runs only in the end-to-end
-//! run (`SYSTOLE_E2E=1`, as root).
+//! `systole-web` on a running cluster, asked with curl from another host.
 
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests_lab::{CLIENT, Cluster, PASSWORD, UNPACKED, asked_for};
+use tests_lab::{CLIENT, Cluster, PASSWORD, UNPACKED};
 
 const URL: &str = "https://10.77.0.1:7630";
 
@@ -236,9 +235,6 @@ fn status_changes(web: &Web) {
 
 #[test]
 fn the_cluster_is_shown_changed_and_watched_over_http() {
-    if !asked_for() {
-        return;
-    }
     let mut web = Web::start();
     web.cluster.make_fence_devices();
     web.cluster

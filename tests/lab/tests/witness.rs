@@ -1,11 +1,11 @@
 //! A witness: the established `corosync-qnetd` (package corosync-qnetd) decides which half of the
-//! cluster continues. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! cluster continues.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tests_lab::{CLIENT, Certificates, Cluster, asked_for, client_libraries, commands};
+use tests_lab::{CLIENT, Certificates, Cluster, client_libraries, commands};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -35,9 +35,6 @@ fn survivor(cluster: &Cluster) -> String {
 
 #[test]
 fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("witness", 2).witness("tls: off").build().unwrap();
     start_qnetd(&lab, "off");
     let cluster = Cluster::start_lab(lab);
@@ -63,9 +60,6 @@ fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
 
 #[test]
 fn the_address_moves_to_the_node_that_the_witness_votes_for() {
-    if !asked_for() {
-        return;
-    }
     let certificates = Certificates::make("lab", "").unwrap();
     let lab = Cluster::lab("witness-vip", 2).witness("tls: required");
     let lab = lab.certificates(&certificates).unwrap().build().unwrap();
@@ -98,9 +92,6 @@ fn the_address_moves_to_the_node_that_the_witness_votes_for() {
 
 #[test]
 fn with_tls_on_the_nodes_encrypt_as_soon_as_the_witness_can() {
-    if !asked_for() {
-        return;
-    }
     let certificates = Certificates::make("lab", "").unwrap();
     let lab = Cluster::lab("witness-on", 2).witness("tls: on");
     let lab = lab.certificates(&certificates).unwrap().build().unwrap();
@@ -125,9 +116,6 @@ fn with_tls_on_the_nodes_encrypt_as_soon_as_the_witness_can() {
 
 #[test]
 fn a_witness_is_added_changed_and_removed_by_an_operator() {
-    if !asked_for() {
-        return;
-    }
     const CONF: &str = "cat /etc/corosync/corosync.conf";
     let cluster = Cluster::start("witness-verbs", 2);
     start_qnetd(&cluster, "off");
@@ -161,9 +149,6 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
 /// The last node waits for a decision of the witness, which does not respond.
 #[test]
 fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
-    if !asked_for() {
-        return;
-    }
     const SYNC: Duration = Duration::from_secs(4);
     /// By then the connection counts as lost, and nobody waits for the witness any more.
     const TIMEOUT: Duration = Duration::from_secs(100);
@@ -193,9 +178,6 @@ fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
 /// Of two equal halves, the one whose own checks succeed continues.
 #[test]
 fn the_node_whose_checks_pass_keeps_quorum() {
-    if !asked_for() {
-        return;
-    }
     let checks = "tls: off
         }
         heuristics {
@@ -215,9 +197,6 @@ fn the_node_whose_checks_pass_keeps_quorum() {
 
 #[test]
 fn with_lms_the_last_of_three_nodes_goes_on() {
-    if !asked_for() {
-        return;
-    }
     let lab = Cluster::lab("witness-lms", 3).witness("tls: off\n            algorithm: lms");
     let lab = lab.build().unwrap();
     start_qnetd(&lab, "off");
@@ -243,9 +222,6 @@ fn with_lms_the_last_of_three_nodes_goes_on() {
 /// them loads it.
 #[test]
 fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
-    if !asked_for() {
-        return;
-    }
     let cluster = Cluster::start("witness-reload", 2);
     start_qnetd(&cluster, "off");
     cluster.make_fence_devices();
@@ -306,9 +282,6 @@ fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
 /// Debian's program, on our `libvotequorum` and `libcmap`.
 #[test]
 fn corosync_qdevice_gives_its_vote_once_the_daemon_leaves_the_witness_to_it() {
-    if !asked_for() {
-        return;
-    }
     const START: &str = "exec /usr/sbin/corosync-qdevice -f -d \
                          -S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock >&2";
     let folder = tempfile::tempdir().unwrap();

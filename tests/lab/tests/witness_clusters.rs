@@ -1,5 +1,4 @@
-//! One `systole witness` for a hundred clusters, whose nodes only talk to the witness. Runs only in
-//! the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! One `systole witness` for a hundred clusters, whose nodes only talk to the witness.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -8,7 +7,7 @@ use std::time::Duration;
 use membership_base::{Instant, NodeId};
 use membership_qdevice::client::{Client, Effect, Input, Settings};
 use membership_qdevice::wire::{Algorithm, RingId, TieBreaker, Tls};
-use tests_lab::{CLIENT, Lab, PATIENCE, asked_for, systole};
+use tests_lab::{CLIENT, Lab, PATIENCE, systole};
 
 const CLUSTERS: usize = 100;
 const BOTH: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -94,9 +93,6 @@ impl Node {
 
 #[test]
 fn a_hundred_clusters_share_a_witness_and_each_gives_one_half_the_vote() {
-    if !asked_for() {
-        return;
-    }
     let lab = Lab::builder("witness-clusters", 1).build().unwrap();
     let program = systole().to_str().unwrap().to_owned();
     lab.spawn(CLIENT, &[program, "witness".into(), "--tls=off".into()]).unwrap();

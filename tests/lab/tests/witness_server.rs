@@ -1,7 +1,7 @@
 //! `systole witness` as the witness of clusters that run the established programs: Debian's
-//! `corosync` with `corosync-qdevice`. Runs only in the end-to-end run (`SYSTOLE_E2E=1`, as root).
+//! `corosync` with `corosync-qdevice`.
 
-use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, PATIENCE, asked_for, systole};
+use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, PATIENCE, systole};
 
 /// Each host has its own shared memory, where Corosync keeps files named by process id.
 const BOOT: &str = "mount -t tmpfs none /dev/shm && mkdir -p /run/corosync-qdevice
@@ -77,27 +77,17 @@ fn split_and_lose(name: &str, net: &str, [first, second]: [u32; 2]) {
 
 #[test]
 fn clusters_of_corosync_use_the_witness() {
-    if !asked_for() {
-        return;
-    }
     split_and_lose("witness-server", "tls: off", [1, 2]);
 }
 
 #[test]
-#[ignore = "takes half a minute, and what it tests rarely changes"]
 fn clusters_of_corosync_use_the_witness_with_lms_and_another_tie_breaker() {
-    if !asked_for() {
-        return;
-    }
     let net = "tls: off\n      algorithm: lms\n      tie_breaker: highest";
     split_and_lose("witness-last", net, [2, 1]);
 }
 
 #[test]
 fn nodes_need_the_certificate_of_their_cluster() {
-    if !asked_for() {
-        return;
-    }
     let certificates = Certificates::make("deb", "witness").unwrap();
     let lab = builder("witness-tls", "tls: required").certificates(&certificates).unwrap();
     let lab = lab.build().unwrap();

@@ -79,16 +79,6 @@ pub fn agent(input: &str) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// Whether the end-to-end run was asked for; without it tests that need installed tools return
-/// at once.
-pub fn asked_for() -> bool {
-    let asked = std::env::var_os("SYSTOLE_E2E").is_some_and(|value| value == "1");
-    if !asked {
-        println!("not run: needs ipmitool, freeipmi-tools and openipmi; set SYSTOLE_E2E=1");
-    }
-    asked
-}
-
 /// Runs a tool that must be installed.
 pub fn tool(name: &str, args: &[&str]) -> (bool, String) {
     let output: Output = Command::new(name)
