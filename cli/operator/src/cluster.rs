@@ -2,11 +2,13 @@
 
 mod file;
 
+use std::time::Duration;
+
 use anyhow::{Context as _, bail};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use cli_tools::cib::FileCib;
-use crm_api::{Info, Membership, Request, Response, exit};
+use crm_api::{Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::Readiness;
 use crm_ipc::{Client, Error};
 
@@ -103,6 +105,14 @@ impl Cluster {
         match self.ask(Request::Info)? {
             Response::Info(info) => Ok(*info),
             other => bail!("an unexpected answer: {other:?}"),
+        }
+    }
+
+    /// See [`Client::await_idle`]. A file has no DC to wait for.
+    pub(crate) fn await_idle(&mut self, timeout: Duration) -> Result<Idle, Error> {
+        match &mut self.source {
+            Source::Daemon(client) => client.await_idle(timeout),
+            Source::File(_) => Ok(Idle::Reached),
         }
     }
 

@@ -1,21 +1,17 @@
 //! Waiting until a cluster has done what follows from a change.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cib_xml::Doc;
 use crm_api::exit;
+use crm_ipc::idle::{self, Waited};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::overview;
 
 use crate::edit::refusal;
 use crate::status::view_of;
 use crate::{Cluster, model_of};
-
-/// The time between two looks at the cluster.
-const LOOK: Duration = Duration::from_millis(250);
-/// How often in a row it must have nothing to do: a result may lead to further actions.
-const IDLE: u32 = 3;
 
 /// What a cluster is doing and has yet to do, a line each.
 pub fn outstanding(cib: &Doc) -> Vec<String> {
@@ -42,24 +38,24 @@ pub fn settle(
     patience: Duration,
     mut tell: impl FnMut(&[String]),
 ) -> anyhow::Result<Doc> {
-    let (since, mut idle) = (Instant::now(), 0);
-    loop {
+    let mut last = None;
+    let waited = idle::wait(patience, |timeout| {
+        let idle = cluster.await_idle(timeout)?;
         let cib = cluster.cib()?;
+        // An idle DC may have given up on something, such as a fence that keeps failing.
         let left = outstanding(&cib);
-        idle = if left.is_empty() { idle + 1 } else { 0 };
-        if idle >= IDLE {
-            return Ok(cib);
-        }
-        if since.elapsed() >= patience {
-            let (seconds, left) = (patience.as_secs(), left.join(", "));
-            let reason = format!("the cluster has not finished within {seconds} s: {left}");
-            return Err(refusal(exit::TIMEOUT, reason));
-        }
-        if !left.is_empty() {
+        let is_done = left.is_empty();
+        if !is_done {
             tell(&left);
         }
-        std::thread::sleep(LOOK);
-    }
+        last = Some((cib, left));
+        anyhow::Ok((idle, is_done))
+    })?;
+    let (cib, left) = last.expect("the cluster is checked at least once");
+    let Waited::TimedOut(why) = waited else { return Ok(cib) };
+    let left = why.filter(|_| left.is_empty()).unwrap_or_else(|| left.join(", "));
+    let reason = format!("the cluster has not finished within {} s: {left}", patience.as_secs());
+    Err(refusal(exit::TIMEOUT, reason))
 }
 
 /// Operations that have failed between two states of a CIB, a line each.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cib_store::{Applied, ErrorKind, Operation, StoreError, Target, Version};
 use cib_xml::Doc;
-use crm_api::{Request, Response};
+use crm_api::{Idle, Request, Response};
 use crm_ipc::{Client, Error};
 
 use crate::args::Given;
@@ -98,6 +98,14 @@ pub(crate) fn connect() -> Result<Box<dyn Cib>, StoreError> {
 /// An exit status and a reason, if it cannot be asked or says no.
 pub(crate) fn ask(request: &Request) -> Result<Response, ToolError> {
     client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
+}
+
+/// See [`Client::await_idle`].
+///
+/// # Errors
+/// An exit status and a reason, if the cluster cannot be asked.
+pub(crate) fn await_idle(timeout: Duration) -> Result<Idle, ToolError> {
+    client::connect().and_then(|mut client| client.await_idle(timeout)).map_err(refusal)
 }
 
 /// Sends a request to the daemon `name` if that runs alone on this host, or else to the cluster.

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// The protocol between tools and daemon. `CONTRIBUTING.md` says how to change a message and when to
 /// raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(3, 3);
+pub const PROTOCOL: Versions = Versions::new(3, 4);
 
 /// A tool's request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -157,6 +157,12 @@ pub enum Request {
         /// The end.
         to_ms: u64,
     },
+    /// Wait until the DC is idle, having seen every change that any node acknowledged before this
+    /// request. Only for daemons that have version [`Idle::SINCE`] of this protocol.
+    AwaitIdle {
+        /// How long to wait in milliseconds; the daemon limits it to [`Idle::WAIT_MAX_MS`].
+        timeout_ms: u64,
+    },
 }
 
 impl Request {
@@ -224,6 +230,28 @@ pub enum Response {
     History(Vec<String>),
     /// What each node has logged.
     Log(Vec<NodeLog>),
+    /// Answer to [`Request::AwaitIdle`].
+    Idle(Idle),
+}
+
+/// The result of waiting for the DC to be idle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Idle {
+    /// The DC of this partition is idle, with or without quorum. The CIB of the node that answers
+    /// contains the results.
+    Reached,
+    /// The timeout has expired. The text says what the cluster is waiting for.
+    Busy(String),
+    /// The cluster cannot tell, because a member runs an older release.
+    Unsupported,
+}
+
+impl Idle {
+    /// The first version of the protocol that has [`Request::AwaitIdle`].
+    pub const SINCE: u8 = 4;
+    /// The longest wait for one request. A tool that waits longer repeats the request, so the daemon
+    /// keeps nothing for longer than this for a tool that has disconnected.
+    pub const WAIT_MAX_MS: u64 = 5000;
 }
 
 /// What a node has logged in some time.

@@ -280,6 +280,11 @@ impl Dc {
         }
     }
 
+    /// Whether the last plan succeeded, and nothing is in flight or needs another plan.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.phase() == Phase::DcIdle && self.failed_plans == 0
+    }
+
     fn broadcast(&mut self, message: Message) {
         self.effects.push_back(Effect::Broadcast(message));
     }

@@ -191,6 +191,15 @@ impl Controller {
         }
     }
 
+    /// Whether this controller has joined and, if it is the DC, has nothing to do.
+    pub fn is_idle(&self) -> bool {
+        match &self.role {
+            Role::Joining | Role::FormerDc(_) => false,
+            Role::Member(_) => true,
+            Role::Dc(dc) => dc.is_idle() && self.cluster.is_history_complete(),
+        }
+    }
+
     /// Missing nodes that may still return, and after how many milliseconds plans are made without
     /// them.
     pub fn awaited(&self, now: Instant) -> Vec<(String, u64)> {

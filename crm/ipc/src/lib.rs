@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod idle;
 pub mod remote;
 
 use std::io::{self, Read, Write};
@@ -202,6 +203,8 @@ pub struct Client {
     stream: Stream,
     /// For the next answer; for ever if there is none.
     patience: Option<Duration>,
+    /// The daemon's highest version of the protocol, once it has answered.
+    version: Option<u8>,
 }
 
 impl Client {
@@ -231,7 +234,7 @@ impl Client {
 
     fn over(stream: Stream) -> Result<Client, Error> {
         stream.set_write_timeout(Some(ANSWER_TIME))?;
-        let mut client = Client { stream, patience: None };
+        let mut client = Client { stream, patience: None, version: None };
         client.wait_for(Some(ANSWER_TIME))?;
         Ok(client)
     }
@@ -286,6 +289,7 @@ impl Client {
         }
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body).map_err(|error| self.broken(error))?;
+        self.version = body.get(1).copied();
         match decode(&body)? {
             Response::Failed { code, reason } => Err(Error::Failed { code, reason }),
             response => Ok(response),

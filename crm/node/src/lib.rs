@@ -113,6 +113,7 @@ enum Message {
         nodes: Vec<NodeId>,
     },
     Log(node::LogMessage),
+    Barrier(node::BarrierMessage),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is

@@ -1,6 +1,7 @@
 //! Routes inputs and messages to the machines.
 
 mod alerts;
+mod barrier;
 mod client;
 mod effects;
 mod ending;
@@ -27,6 +28,7 @@ use crm_fencer::Fencer;
 use crm_history::{Fact, Note};
 use membership_base::{Delivered, Instant, NodeId, View};
 
+use self::barrier::Barrier;
 use self::names::Names;
 use self::remote::Remotes;
 use self::secrets::Secrets;
@@ -34,6 +36,7 @@ use self::voting::Voters;
 use self::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
+pub(crate) use self::barrier::BarrierMessage;
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::secrets::SecretMessage;
 
@@ -104,6 +107,7 @@ pub struct Node {
     watchdogs: Watchdogs,
     /// The latest questions of this node to all members, by the time that they are about.
     asked_logs: BTreeMap<log::Span, log::Asked>,
+    barrier: Barrier,
     /// The node has left the ring and is stopping its resources: see [`Node::end`].
     ending: bool,
     /// The node is leaving because it could not write the CIB.
@@ -170,6 +174,7 @@ impl Node {
             unconfirmed: unconfirmed::Waiting::default(),
             watchdogs: Watchdogs::default(),
             asked_logs: BTreeMap::new(),
+            barrier: Barrier::default(),
             ending: false,
             disk_failed: false,
             effects: VecDeque::new(),
@@ -274,6 +279,7 @@ impl Node {
     pub fn handle_timeout(&mut self, now: Instant) {
         // Tools get their answer whatever has become of this node meanwhile.
         self.logs_timeout(now);
+        self.barrier_timeout(now);
         if self.ending {
             self.executor.handle_timeout(now);
             return self.settle_ending(now);
@@ -302,12 +308,12 @@ impl Node {
 
     /// When [`Node::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let logs = self.logs_deadline();
+        let tools = self.logs_deadline().into_iter().chain(self.barrier.deadline()).min();
         if self.ending {
-            return self.executor.poll_timeout().into_iter().chain(logs).min();
+            return self.executor.poll_timeout().into_iter().chain(tools).min();
         }
         if self.only_votes() {
-            return logs;
+            return tools;
         }
         [
             self.store.poll_timeout(),
@@ -317,7 +323,7 @@ impl Node {
             self.remotes.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets_deadline(),
-            logs,
+            tools,
             self.watchdogs_deadline(),
             self.unconfirmed_deadline(),
             self.configured_until,
@@ -474,6 +480,9 @@ impl Node {
         let members = self.members(&view);
         let quorate = view.quorate;
         let before = std::mem::replace(&mut self.view, view.clone());
+        if (before.id, &before.members) != (view.id, &view.members) {
+            self.barrier.view_changed();
+        }
         self.sync_untold = false;
         self.secrets_view_changed();
         self.effects.push_back(Effect::Event(EventKind::Membership {
@@ -557,6 +566,7 @@ impl Node {
                     let action = history::result(self.wall_ms(now), report);
                     self.record(now, Fact::Result { key: report.operation.tag.clone(), action });
                 }
+                self.barrier.controller_message(&message);
                 self.controller.handle(now, crm_controller::Input::Delivered { sender, message });
             }
             Ok(Message::History(note)) => {
@@ -574,6 +584,7 @@ impl Node {
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log(message)) => self.log_delivered(sender, message),
+            Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
                 let text = format!("a message of node {name} cannot be read: {error}");
                 self.effects.push_back(Effect::Log(Level::Error, text));
@@ -620,15 +631,20 @@ impl Node {
             }
         }
         // The rule of this crate: plan only from a CIB that contains all earlier writes.
-        let writing = |asker: &Asker| matches!(asker, Asker::Machine { before_plan: true, .. });
-        if self.own_undelivered == 0
-            && !self.cib_requests.values().any(writing)
+        if self.is_flushed()
             && let Some(plan) = self.plan_wanted.take()
         {
             let cib = self.store.snapshot();
             let now = self.local_time(now);
             self.effects.push_back(Effect::Schedule { plan, cib, now });
         }
+        self.advance_barrier();
+    }
+
+    /// Whether this node's messages have been delivered, and its writes of the status applied.
+    fn is_flushed(&self) -> bool {
+        let writing = |asker: &Asker| matches!(asker, Asker::Machine { before_plan: true, .. });
+        self.own_undelivered == 0 && !self.cib_requests.values().any(writing)
     }
 
     /// Passes the configuration to the machines that keep a part of it.

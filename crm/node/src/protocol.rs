@@ -8,19 +8,24 @@ use membership_base::Guarantee;
 use postcard::Error;
 
 use crate::Message;
+use crate::node::BarrierMessage;
 
 impl Message {
     /// The first version of the protocol with this kind of message, including what is in it.
     fn since(&self) -> u8 {
         match self {
             Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
+            Message::Barrier(_) => BarrierMessage::SINCE,
             _ => 10,
         }
     }
 
     /// Whether plans, and replies to tools, have to wait until the node has heard its own message.
     pub(crate) fn is_awaited(&self) -> bool {
-        !matches!(self, Message::History(_) | Message::VotesOnly { .. } | Message::Log(_))
+        !matches!(
+            self,
+            Message::History(_) | Message::VotesOnly { .. } | Message::Log(_) | Message::Barrier(_)
+        )
     }
 
     pub(crate) fn guarantee(&self) -> Guarantee {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The protocol between nodes: the frames of the ring, and everything that is sent over it.
 ///
 /// `CONTRIBUTING.md` says how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(10, 11);
+pub const PROTOCOL: Versions = Versions::new(10, 12);
 
 /// All versions of a protocol that a program can use, from `lowest` to `highest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

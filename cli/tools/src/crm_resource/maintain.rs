@@ -1,9 +1,10 @@
 //! Commands that make the cluster or an agent act.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cib_xml::{Doc, Style};
 use crm_api::Request;
+use crm_ipc::idle::{self, Waited};
 
 use super::{Work, check, refused};
 use crate::error::ToolError;
@@ -19,7 +20,7 @@ pub(super) fn run(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(
     match command {
         "cleanup" => forget(work, true, out),
         "refresh" => forget(work, false, out),
-        "wait" => wait(work, &|_| true, out),
+        "wait" => wait(work, &|_| true),
         "fail" => fail(work),
         _ => restart(work, out),
     }
@@ -133,30 +134,19 @@ fn patience(work: &Work<'_>) -> Duration {
 }
 
 /// Waits until the cluster has nothing to do and `done` holds.
-fn wait(
-    work: &mut Work<'_>,
-    done: &dyn Fn(&Cluster) -> bool,
-    out: &mut Out,
-) -> Result<(), ToolError> {
-    let end = Instant::now() + patience(work);
-    let mut said = false;
-    loop {
-        if !work.cluster.is_busy() && done(&work.cluster) {
-            return Ok(());
-        }
-        if !work.cib.is_live() {
-            return Err(no_cluster());
-        }
-        if !said {
-            said = true;
-            out.flush();
-        }
-        if Instant::now() > end {
-            return Err(ToolError::new(exit::TIMEOUT, "The cluster did not finish in time"));
-        }
-        std::thread::sleep(Duration::from_millis(250));
-        work.cluster = Cluster::load(work.cib.as_mut()).map_err(refused)?;
+fn wait(work: &mut Work<'_>, done: &dyn Fn(&Cluster) -> bool) -> Result<(), ToolError> {
+    let is_done = |cluster: &Cluster| !cluster.is_busy() && done(cluster);
+    if !work.cib.is_live() {
+        return if is_done(&work.cluster) { Ok(()) } else { Err(no_cluster()) };
     }
+    let waited = idle::wait(patience(work), |timeout| {
+        let idle = live::await_idle(timeout)?;
+        work.cluster = Cluster::load(work.cib.as_mut()).map_err(refused)?;
+        Ok::<_, ToolError>((idle, is_done(&work.cluster)))
+    })?;
+    let Waited::TimedOut(why) = waited else { return Ok(()) };
+    let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+    Err(ToolError::new(exit::TIMEOUT, format!("The cluster did not finish in time{why}")))
 }
 
 /// Resources with the nodes where they are active.
@@ -222,8 +212,8 @@ fn restart(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     work.cib.merge("resources", change("Stopped")).map_err(refused)?;
     out.line(&format!("Waiting for {id} to stop"));
     let stopped = |c: &Cluster| c.find(&id).is_none_or(|ix| !c.rsc(ix).partly_active);
-    work.cluster = Cluster::load(work.cib.as_mut()).map_err(refused)?;
-    let result = wait(work, &stopped, out);
+    out.flush();
+    let result = wait(work, &stopped);
     // In any case the resource must not stay stopped.
     match (&known, former) {
         (Some(_), Some(former)) => work.cib.merge("resources", change(&former)),
@@ -239,8 +229,8 @@ fn restart(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
         let now = active(c);
         before.iter().all(|(id, _)| now.iter().any(|(other, _)| other == id))
     };
-    work.cluster = Cluster::load(work.cib.as_mut()).map_err(refused)?;
-    wait(work, &started, out)
+    out.flush();
+    wait(work, &started)
 }
 
 fn element(name: &str, attrs: &[(&str, &str)]) -> Doc {

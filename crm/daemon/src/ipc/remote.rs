@@ -44,6 +44,7 @@ pub(super) fn serves(request: &Request) -> bool {
             | Request::FencingHistory
             | Request::FencingDevices { .. }
             | Request::Info
+            | Request::AwaitIdle { .. }
             | Request::Subscribe
     )
 }

@@ -395,6 +395,8 @@ impl Caller {
             Ok(request) => own::from_node(request, &self.node),
             Err(error) => Err(Response::Failed { code: 76, reason: error.to_string() }),
         };
+        // The operations that a tool waits for may need turns for their own requests.
+        let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. }))).then_some(turn);
         let mut answers = match request {
             Ok(request) => {
                 let user = self.user(&request);
@@ -406,7 +408,6 @@ impl Caller {
             Err(refusal) => return self.respond(frame_of(refusal)).await,
         };
         let mut is_first = true;
-        let mut turn = Some(turn);
         while let Some(response) = answers.recv().await {
             let frame = frame_of(own::to_node(response, &self.node));
             match std::mem::take(&mut is_first) {

@@ -168,6 +168,7 @@ impl Node {
                 self.reply(id, Response::Absences(self.controller.absences().to_vec()));
             }
             Request::Log { from_ms, to_ms } => self.ask_for_log(now, id, (from_ms, to_ms)),
+            Request::AwaitIdle { timeout_ms } => self.await_idle(now, id, timeout_ms),
             Request::Shutdown => {
                 self.reply(id, Response::Done);
                 self.shut_down(now);
@@ -331,7 +332,7 @@ impl Node {
     }
 }
 
-/// Whether a request changes nothing, and needs nothing from the other members.
+/// Whether a request changes nothing, and adds no message of its own to the ring's queue.
 fn reads(request: &Request) -> bool {
     matches!(
         request,
@@ -341,6 +342,7 @@ fn reads(request: &Request) -> bool {
             | Request::Readiness
             | Request::Info
             | Request::Absences
+            | Request::AwaitIdle { .. }
     )
 }
 

@@ -2,6 +2,7 @@
 //! fenced. Plans are made by hand here; agents and devices answer at once.
 
 mod access;
+mod barrier;
 mod leaving;
 mod log;
 mod names;
@@ -55,6 +56,10 @@ struct Cluster {
     kept: BTreeMap<NodeId, Disk>,
     /// The view in which each node was synced last, and the epoch of its CIB then.
     synced: BTreeMap<NodeId, (u64, Option<String>)>,
+    /// Whether the results of plans, and those of agents, go to `held` instead of their nodes.
+    holds_plans: bool,
+    holds_agents: bool,
+    held: Vec<(NodeId, Input)>,
 }
 
 #[derive(Default)]
@@ -108,6 +113,9 @@ impl Cluster {
             votes_only: BTreeSet::new(),
             kept: BTreeMap::new(),
             synced: BTreeMap::new(),
+            holds_plans: false,
+            holds_agents: false,
+            held: Vec::new(),
         };
         (1..=3).for_each(|n| cluster.boot(n));
         cluster
@@ -181,6 +189,11 @@ impl Cluster {
     }
 
     fn input(&mut self, id: NodeId, input: Input) {
+        if self.holds_plans && matches!(input, Input::Planned { .. })
+            || self.holds_agents && matches!(input, Input::AgentFinished { .. })
+        {
+            return self.held.push((id, input));
+        }
         let now = self.now();
         if let Some(node) = self.nodes.get_mut(&id) {
             node.handle(now, input);

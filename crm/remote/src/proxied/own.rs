@@ -65,6 +65,7 @@ pub fn from_node(request: Request, node: &str) -> Result<Request, Response> {
         | Request::FailResource { .. }
         | Request::Info
         | Request::Absences
+        | Request::AwaitIdle { .. }
         | Request::Readiness
         | Request::Subscribe => request,
         _ => {
