@@ -46,6 +46,15 @@ fn send_until_end(child: &mut Child, from: &str, to: u16, message: &[u8]) {
     }
 }
 
+/// Waits until the agent has a socket on `port` that is connected to its node.
+fn wait_until_listening(child: &mut Child, node: [u8; 4], port: u16) {
+    let socket = format!(":{port:04X} {:08X}:0000", u32::from_ne_bytes(node));
+    while !std::fs::read_to_string("/proc/net/udp").unwrap().contains(&socket) {
+        assert!(child.try_wait().unwrap().is_none(), "the agent has ended without listening");
+        sleep(Duration::from_millis(10));
+    }
+}
+
 #[test]
 fn only_the_node_itself_is_believed() {
     let longer = [&MESSAGE[..], &[0]].concat();
@@ -71,8 +80,8 @@ fn a_node_that_writes_a_dump_is_heard_while_another_one_is_waited_for_in_vain() 
     let port = free_port();
     let options = |node: u8| format!("nodename=127.0.0.{node}\nipport={port}\ntimeout=60\n");
     let [mut silent, mut writes] = [3, 4].map(|node| start(&options(node)));
-    // Whichever of them listens first.
-    sleep(Duration::from_millis(100));
+    wait_until_listening(&mut silent, [127, 0, 0, 3], port);
+    wait_until_listening(&mut writes, [127, 0, 0, 4], port);
     let mut later = start(&options(5));
     send_until_end(&mut writes, "127.0.0.4", port, &MESSAGE);
     send_until_end(&mut later, "127.0.0.5", port, &MESSAGE);
