@@ -7,7 +7,13 @@ use crm_api::secret::{MARK, Place, Secret};
 use crate::error::ToolError;
 use crate::exit;
 
+const STATE_DIR: &str = "/var/lib/pacemaker";
 const FOLDER: &str = "/var/lib/pacemaker/lrm/secrets";
+
+fn check_format() -> Result<(), ToolError> {
+    let checked = crm_stored::STATE.check(Path::new(STATE_DIR));
+    checked.map_err(|error| ToolError::new(exit::OSFILE, error.to_string()))
+}
 
 pub(crate) fn exists(place: &Place) -> bool {
     place.files(Path::new(FOLDER)).0.exists()
@@ -18,6 +24,7 @@ pub(crate) fn exists(place: &Place) -> bool {
 /// # Errors
 /// If there is none, or it was changed.
 pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
+    check_format()?;
     let (value, sign) = place.files(Path::new(FOLDER));
     let text = |path: &PathBuf| {
         let failed = |e| {
@@ -38,6 +45,7 @@ pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
 /// # Errors
 /// If one cannot be read, or was changed.
 pub(crate) fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
+    check_format()?;
     let folder = Path::new(FOLDER);
     let mut all = Vec::new();
     for resource in names_in(folder)? {

@@ -1,5 +1,7 @@
 //! Ensures that there is only one daemon: it locks its folders before it changes anything in them,
 //! and holds the locks until its process ends. Daemons that run alone share the lock of their folder.
+//!
+//! A directory with a newer format is refused before even the lock file is written.
 
 use std::fs::{File, TryLockError};
 use std::io::{Read, Seek, Write};
@@ -7,21 +9,27 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+use crm_stored::{RUN, STATE};
 
 use crate::Options;
 
 /// The name of the lock file in each folder; it contains the process id.
 const NAME: &str = "systole.lock";
 
-/// Locks the folders of the socket and of the state.
+/// Locks the runtime and state directories, and marks them with the formats of this release.
 pub(crate) fn take(options: &Options) -> anyhow::Result<[File; 2]> {
-    let lock = |dir| lock(dir, File::try_lock);
-    Ok([lock(&options.run_dir)?, lock(&options.state_dir)?])
+    STATE.check(&options.state_dir)?;
+    let locks = [take_run_dir(&options.run_dir)?, lock(&options.state_dir, File::try_lock)?];
+    STATE.claim(&options.state_dir)?;
+    Ok(locks)
 }
 
-/// Locks the folder of the socket only.
+/// Locks and marks the runtime directory only.
 pub(crate) fn take_run_dir(run_dir: &Path) -> anyhow::Result<File> {
-    lock(run_dir, File::try_lock)
+    RUN.check(run_dir)?;
+    let lock = lock(run_dir, File::try_lock)?;
+    RUN.claim(run_dir)?;
+    Ok(lock)
 }
 
 /// Ensures that the cluster's daemon does not run beside one that runs alone.

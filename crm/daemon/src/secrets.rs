@@ -13,12 +13,13 @@ use crm_node::{SecretFiles, fill_in_secrets};
 /// The folder of all secrets.
 #[derive(Clone)]
 pub(crate) struct Secrets {
+    state_dir: Arc<Path>,
     folder: Arc<Path>,
 }
 
 impl Secrets {
     pub(crate) fn new(state_dir: &Path) -> Secrets {
-        Secrets { folder: state_dir.join("lrm/secrets").into() }
+        Secrets { state_dir: state_dir.into(), folder: state_dir.join("lrm/secrets").into() }
     }
 
     /// Runs [`fill_in_secrets`] on a thread that may wait for the disk.
@@ -39,6 +40,8 @@ impl Secrets {
 
 impl SecretFiles for Secrets {
     fn read(&self, place: &Place) -> Result<(u64, Secret), String> {
+        // Remote nodes and standalone executors read secrets without claiming the directory.
+        crm_stored::STATE.check(&self.state_dir).map_err(|error| error.to_string())?;
         let (path, sign_path) = place.files(&self.folder);
         let missing = |path: &Path, error: io::Error| {
             format!(
@@ -130,6 +133,16 @@ mod tests {
 
     fn params() -> Vec<(String, String)> {
         [("user", "me"), ("password", MARK)].map(|(n, v)| (n.into(), v.into())).to_vec()
+    }
+
+    #[test]
+    fn secrets_in_a_newer_format_are_not_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut secrets, change) = (Secrets::new(dir.path()), change(Some("thistle")));
+        secrets.write(1, &change).unwrap();
+        assert!(secrets.read(&change.place).is_ok());
+        fs::write(dir.path().join(crm_stored::STATE.marker), "99\n").unwrap();
+        assert!(secrets.read(&change.place).is_err_and(|text| text.contains("format version 99")));
     }
 
     #[test]

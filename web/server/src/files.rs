@@ -6,10 +6,11 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::Path;
 
 /// Replaces a file: readers see the old one or the new one. It belongs to the owner of its folder, as
-/// root may write for the server.
+/// root may write for the server. The directory is first marked with the format of this release.
 pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    crm_stored::WEB.claim(folder).map_err(io::Error::other)?;
     let new = path.with_extension("new");
     match fs::remove_file(&new) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

@@ -66,8 +66,13 @@ impl Tokens {
         Tokens { path: folder.join("tokens.json"), read: Mutex::default() }
     }
 
+    fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new("."))
+    }
+
     /// All tokens, also those that have expired.
     pub(crate) fn all(&self) -> anyhow::Result<Vec<Token>> {
+        crm_stored::WEB.check(self.directory())?;
         let text = match fs::read(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             text => text.with_context(|| format!("cannot read {}", self.path.display()))?,
@@ -83,7 +88,7 @@ impl Tokens {
     ) -> anyhow::Result<T> {
         let failed =
             || format!("cannot write {}; run this as root or hacluster", self.path.display());
-        let folder = self.path.parent().unwrap_or(Path::new("."));
+        let folder = self.directory();
         fs::create_dir_all(folder).with_context(failed)?;
         let lock = File::open(folder).with_context(failed)?;
         lock.lock().with_context(failed)?;

@@ -138,6 +138,9 @@ fn replace_files(
     json: bool,
 ) -> anyhow::Result<Config> {
     let config = parse_named("the cluster's corosync.conf", conf)?;
+    if let Some(state_dir) = cib.and_then(Path::parent) {
+        crm_stored::STATE.check(state_dir)?;
+    }
     let path = local::key_of(file, &config);
     let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
     if let Some(cib) = cib.filter(|_| !was_in_it) {
@@ -224,6 +227,14 @@ mod tests {
             names.sort();
             names
         };
+        // Data in a newer format is not moved, and the key stays.
+        let marker = root.join(crm_stored::STATE.marker);
+        fs::write(&marker, "99\n").unwrap();
+        let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), false);
+        assert!(refused.is_err_and(|error| error.to_string().contains("format version 99")));
+        assert_eq!(names(&cib).len(), 4);
+        assert_eq!(fs::read(root.join("authkey")).unwrap(), b"old");
+        fs::remove_file(marker).unwrap();
         join();
         assert_eq!(names(&cib), ["other-cluster-1", "shadow.try"]);
         assert_eq!(names(&cib.join("other-cluster-1")), ["cib-1.raw", "cib.journal", "cib.xml"]);
