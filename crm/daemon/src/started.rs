@@ -223,6 +223,21 @@ mod tests {
     }
 
     #[test]
+    fn records_of_release_0_1_0_are_loaded_and_written_unchanged() {
+        let recorded = include_str!("../../stored/fixtures/0.1.0/started/db");
+        let recorded = recorded.replace("BOOT", &start_of_host().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db");
+        fs::write(&path, &recorded).unwrap();
+        let (mut files, mut started) = StartedFiles::open(dir.path().to_owned(), None).unwrap();
+        assert!(files.left_by().is_some());
+        files.incarnation = files.left_by();
+        fs::remove_file(&path).unwrap();
+        files.keep("db", started.remove("db")).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), recorded);
+    }
+
+    #[test]
     fn a_name_that_is_too_long_for_a_file_is_an_error() {
         assert!(file_name(&"x".repeat(255)).is_ok());
         assert!(file_name(&"x".repeat(256)).is_err() && file_name("").is_err());
