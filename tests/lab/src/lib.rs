@@ -8,6 +8,7 @@
 //! nftables). A missing tool is an error, never a skipped test.
 
 mod arp;
+mod boot;
 mod certificates;
 mod cluster;
 mod guest;
@@ -57,6 +58,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use boot::BootGate;
 use cli_hosts::{BmcSettings, Config, HostConfig, Hosts};
 use fence_agents_ipmi::{CipherSuite, Secret};
 use ipmi_sim::Simulator;
@@ -176,6 +178,7 @@ impl LabBuilder {
         for (name, program) in &self.tools {
             std::os::unix::fs::symlink(program, tools.join(name))?;
         }
+        let requests = boot::install(folder.path(), &tools)?;
         let path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/sbin:/usr/bin:/bin".into());
         let path =
             std::env::join_paths([tools.clone()].into_iter().chain(std::env::split_paths(&path)))?;
@@ -213,6 +216,7 @@ impl LabBuilder {
         let hosts = Arc::new(Hosts::new(Config { work, hosts, bmc })?);
         let mut lab = Lab {
             simulators: Vec::new(),
+            _gate: BootGate::start(&hosts, &self.hosts, requests)?,
             hosts,
             nodes: self.hosts.clone(),
             folder: Some(folder),
@@ -257,6 +261,7 @@ impl LabBuilder {
 /// kept.
 pub struct Lab {
     simulators: Vec<Simulator>,
+    _gate: BootGate,
     hosts: Arc<Hosts>,
     nodes: Vec<String>,
     folder: Option<tempfile::TempDir>,

@@ -11,9 +11,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use cli_hosts::{Hosts, PowerEvent};
+use crm_api::Idle;
+use crm_ipc::Client;
+use crm_ipc::idle::{self, Waited};
 use serde_json::Value;
 
-use crate::{ArpWatch, BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab, LabBuilder, Tenure};
+use crate::{ArpWatch, BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab, LabBuilder, Tenure, boot};
 
 /// The time limit for everything: long enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -56,10 +59,10 @@ impl Cluster {
         Self::start_lab(lab.expect("a lab (root, openipmi)"))
     }
 
-    /// The lab of [`Cluster::start`], to be built. After the first time, its hosts take a moment to boot, like
-    /// real ones: a fenced node that is back before its fence is confirmed might get its resources again.
+    /// The lab of [`Cluster::start`], to be built. A fenced host starts its daemon only after the others
+    /// have recovered (`await-recovery`): otherwise it might get its resources back.
     pub fn lab(name: &str, count: usize) -> LabBuilder {
-        let boot = "test ! -e /var/lib/pacemaker/cib || sleep 1; exec systole daemon";
+        let boot = "await-recovery; exec systole daemon";
         Lab::cluster(name, count).command(["sh", "-c", boot]).bmc(Bmc::IpmiSim)
     }
 
@@ -111,7 +114,7 @@ impl Cluster {
         self.spawn(node, &["sh", "-c", start]).expect("the host is on");
     }
 
-    /// Waits until the DC has nothing to do.
+    /// Waits until the DC has seen all earlier changes and has nothing to do.
     #[track_caller]
     pub fn settle(&self) {
         self.settle_on(&self.nodes().iter().map(String::as_str).collect::<Vec<_>>());
@@ -120,19 +123,24 @@ impl Cluster {
     /// The same if only these nodes are in the cluster.
     #[track_caller]
     pub fn settle_on(&self, nodes: &[&str]) {
-        let idle = || {
-            let seen = nodes.iter().find_map(|node| self.json(node, "cluster status").ok());
-            let dc = seen.as_ref().and_then(|seen| seen["dc"].as_str());
-            dc.and_then(|dc| self.json(dc, "cluster status").ok())
-                .is_some_and(|seen| seen["state"] == "S_IDLE")
-        };
-        // Recent changes may still be in progress.
+        let connect = |node: &&str| Client::connect_to(&boot::socket(self, node)?).ok();
         self.wait("the cluster is idle", || {
-            idle() && {
-                std::thread::sleep(LOOK);
-                idle()
-            }
+            let Some(mut client) = nodes.iter().find_map(connect) else { return false };
+            let waited = idle::wait(Duration::from_millis(Idle::WAIT_MAX_MS), |timeout| {
+                let idle = client.await_idle(timeout)?;
+                let holds = idle != Idle::Unsupported || self.dc_reports_idle(nodes);
+                anyhow::Ok((idle, holds))
+            });
+            matches!(waited, Ok(Waited::Done))
         });
+    }
+
+    /// For clusters with a member of a release that has no barrier.
+    fn dc_reports_idle(&self, nodes: &[&str]) -> bool {
+        let seen = nodes.iter().find_map(|node| self.json(node, "cluster status").ok());
+        let dc = seen.as_ref().and_then(|seen| seen["dc"].as_str());
+        dc.and_then(|dc| self.json(dc, "cluster status").ok())
+            .is_some_and(|seen| seen["state"] == "S_IDLE")
     }
 
     /// Waits until the output of a verb contains `text`. A node writes its history in the background.

@@ -54,7 +54,7 @@ for folder in /usr/sbin /usr/share /usr/lib/python3 /usr/lib/x86_64-linux-gnu; d
 done
 cp -a $UNPACKED/crmsh/etc/crm/. /etc/crm
 mkdir -p /etc/corosync/uidgid.d
-sleep 1
+await-recovery
 exec systole daemon
 "#;
 
@@ -66,7 +66,7 @@ impl LabBuilder {
             let folder = Path::new(UNPACKED).join(package);
             ensure!(
                 folder.is_dir(),
-                "{} is missing: 'cargo xtask test' unpacks package {package} there",
+                "{} is missing: 'cargo xtask test --full' unpacks {package} there",
                 folder.display()
             );
         }

@@ -100,8 +100,7 @@ pub struct Failover {
 impl Postgresql {
     /// Creates the cluster and the database, and starts the client's inserts.
     pub fn start() -> anyhow::Result<Self> {
-        // Like real hosts, they take a moment to boot again.
-        let boot = "test ! -e /var/lib/pacemaker/cib || sleep 2; exec systole daemon";
+        let boot = "await-recovery; exec systole daemon";
         let lab = Lab::cluster("pgsql", 3).command(["sh", "-c", boot]);
         Self::start_lab(lab.bmc(Bmc::IpmiSim))
     }

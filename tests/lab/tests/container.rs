@@ -27,10 +27,9 @@ const DOCKER: &str = "while :; do dockerd --data-root /var/lib/containers/docker
     --default-ulimit nproc=4096:4096 >>/run/docker.log 2>&1; sleep 0.2; done &";
 
 fn lab(folder: &Path, services: &str) -> Lab {
-    // Like a real host it takes a moment to boot again, so that another one starts the container first. A
-    // daemon that is killed is started again.
+    // A daemon that is killed is started again.
     let boot = format!(
-        "test ! -e /var/lib/pacemaker/cib || sleep 2
+        "await-recovery
         {services} while :; do systole daemon; sleep 0.2; done"
     );
     let boot = ["sh", "-c", &boot];

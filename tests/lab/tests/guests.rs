@@ -43,7 +43,7 @@ struct Site(Cluster);
 impl Site {
     fn start() -> Site {
         // A daemon that is killed is started again.
-        let boot = "sleep 1; while :; do systole daemon; sleep 0.2; done";
+        let boot = "await-recovery; while :; do systole daemon; sleep 0.2; done";
         let lab =
             Lab::cluster("guests", 3).command(["sh", "-c", boot]).bmc(tests_lab::Bmc::IpmiSim);
         let lab = lab.secret("/etc/pacemaker/authkey", "the key of this test");

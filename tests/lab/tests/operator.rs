@@ -125,6 +125,22 @@ fn a_configuration_is_applied_explained_and_watched() {
     watch(&cluster);
 }
 
+/// The CIB shows nothing left to do here: only the DC knows that a plan is due.
+#[test]
+fn waiting_includes_a_plan_that_is_due() {
+    let cluster = Cluster::start("barrier", 2);
+    cluster.must("node1", "property set stonith-enabled=false --wait=60");
+    cluster.must("node1", "property set transition-delay=1h");
+    for node in cluster.nodes() {
+        let said = cluster.must_fail(node, "property set batch-limit=7 --wait=1");
+        assert!(said.contains("Some(124)") && said.contains("waiting for the DC"), "{said}");
+        let said = cluster.sh(node, "crm_resource --wait --timeout=1s").unwrap_err().to_string();
+        assert!(said.contains("Some(124)"), "{said}");
+    }
+    cluster.must("node2", "property set transition-delay=0s --wait=60");
+    cluster.sh("node2", "crm_resource --wait --timeout=50s").unwrap();
+}
+
 #[test]
 fn commands_wait_for_what_they_cause() {
     let cluster = Cluster::start("waiting", 2);

@@ -16,10 +16,10 @@ const RELEASE: &str = "/etc/corosync/release";
 /// A link to the installed program, on hosts where that changes.
 const PROGRAM: &str = "/etc/corosync/systole";
 
-/// Like a service manager with a short memory: the daemon is started again whenever it ends.
-const BOOT: &str = "sleep 1; while :; do if test -s /etc/corosync/release; \
+/// Restarts the daemon whenever it ends, but not while `/run/hold` exists.
+const BOOT: &str = "await-recovery; while :; do if test -s /etc/corosync/release; \
                     then other-release $(cat /etc/corosync/release); else systole daemon; fi; \
-                    sleep 2; done";
+                    sleep 0.2; while test -e /run/hold; do sleep 0.1; done; done";
 
 fn lab(name: &str) -> LabBuilder {
     lab_of(name, &systole())
@@ -36,9 +36,11 @@ fn lab_of(name: &str, program: &Path) -> LabBuilder {
 /// `meanwhile` is done while none runs.
 fn restart(cluster: &Cluster, node: &str, install: &str, finds: &str, meanwhile: impl FnOnce()) {
     cluster.sh(node, install).unwrap();
+    cluster.sh(node, "touch /run/hold").unwrap();
     cluster.must(node, "cluster stop");
     cluster.wait("its daemon has ended", || cluster.ok(node, "cluster status").is_err());
     meanwhile();
+    cluster.sh(node, "rm /run/hold").unwrap();
     cluster.wait("its next daemon runs", || cluster.sh(node, finds).is_ok());
 }
 

@@ -34,7 +34,7 @@ struct Site {
 impl Site {
     fn start(name: &str, daemon: &str) -> Site {
         let boot = format!(
-            "sleep 1; [ $(hostname) = {FAR} ] || exec systole daemon
+            "await-recovery; [ $(hostname) = {FAR} ] || exec systole daemon
             while [ -e {HOLD} ]; do sleep 0.1; done; sh {DAEMON}"
         );
         let lab = Lab::cluster(name, 2).command(["sh", "-c", &boot]).bmc(Bmc::IpmiSim);
@@ -111,6 +111,16 @@ impl Site {
         let score = format!("crm_attribute -N {FAR} -l reboot -n master-teller -G -q");
         assert_eq!(cluster.sh("node1", &score).unwrap().trim(), "10");
         cluster.must("node1", "resource delete teller");
+    }
+
+    /// The tools there use the cluster's barrier: only the DC knows that a plan is due.
+    fn waits_for_the_dc(&self) {
+        let cluster = &self.cluster;
+        cluster.must("node1", "property set transition-delay=1h");
+        let said = cluster.sh(FAR, "crm_resource --wait --timeout=1s").unwrap_err().to_string();
+        assert!(said.contains("waiting for the DC"), "{said}");
+        cluster.must("node1", "property set transition-delay=0s");
+        cluster.sh(FAR, "crm_resource --wait --timeout=50s").unwrap();
     }
 
     /// An agent in a container may mean the attributes of its host.
@@ -364,6 +374,7 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
     site.serves_agents();
     site.sets_attributes_of_a_host();
     site.is_known_to_tools();
+    site.waits_for_the_dc();
     site.is_fenced_by_hand();
     site.falls_silent();
     site.has_permissions_of_its_own();

@@ -356,7 +356,7 @@ fn add_far(cluster: &Cluster, verb: &str) {
 
 #[test]
 fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
-    let boot = "[ $(hostname) != far ] || exec sleep infinity; sleep 1; exec systole daemon";
+    let boot = "[ $(hostname) != far ] || exec sleep infinity; await-recovery; exec systole daemon";
     let lab = Cluster::lab("token", 2).command(["sh", "-c", boot]).outsider("far");
     let cluster = Cluster::start_lab(lab.secret(KEY, "the key of this test").build().unwrap());
     cluster.power_on("far").unwrap();

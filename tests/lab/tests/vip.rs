@@ -17,7 +17,7 @@ fn comes_back(cluster: &Cluster, watch: &ArpWatch, owner: &str) {
 }
 
 /// Starts Corosync and, once that is ready, the cluster manager alone.
-const ON_COROSYNC: &str = "sleep 1
+const ON_COROSYNC: &str = "await-recovery
 corosync -f &
 until /usr/sbin/corosync-quorumtool -s >/dev/null 2>&1; [ $? != 1 ]; do sleep 0.1; done
 exec systole daemon --on-corosync";

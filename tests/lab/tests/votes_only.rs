@@ -8,7 +8,7 @@ use tests_lab::{Bmc, Cluster, Lab};
 const CONF: &str = "/etc/corosync/corosync.conf";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The host goes on when its daemon has ended.
-const BOOT: [&str; 3] = ["sh", "-c", "sleep 1; systole daemon; exec sleep 1000"];
+const BOOT: [&str; 3] = ["sh", "-c", "await-recovery; systole daemon; exec sleep 1000"];
 
 /// Of three nodes, the last one only votes. It has no fence device.
 fn start(name: &str) -> Cluster {
