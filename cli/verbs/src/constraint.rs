@@ -1,11 +1,14 @@
 //! `systole constraint`: location, order and colocation constraints.
 
+use std::collections::BTreeMap;
+
 use cib_store::Operation;
-use cib_xml::Doc;
+use cib_xml::{Doc, Style};
 use clap::{Args, Subcommand, ValueEnum};
 use cli_operator::edit::{each, free_id};
 use cli_operator::resource::find;
 use cli_operator::{constraint, edit, object, relations, text};
+use serde::Serialize;
 
 use crate::print_list;
 use crate::session::Session;
@@ -221,6 +224,13 @@ fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow:
     Ok(edit::create("constraints", &constraint::location(cib, rsc, node, &score)?))
 }
 
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    entry: text::Object,
+    xml: String,
+}
+
 fn list(session: &mut Session, rsc: Option<&str>) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let on = rsc.map(|rsc| relations::of(&cib, rsc)).transpose()?;
@@ -229,6 +239,14 @@ fn list(session: &mut Session, rsc: Option<&str>) -> anyhow::Result<()> {
         let is_on = on.as_ref().is_none_or(|on| on.constraints.contains(&object.text));
         text::is_constraint(&object.kind) && is_on
     });
-    print_list(session.json, &found, |object| object.text.clone());
+    let section = cib_model::section(cib.root(), "constraints");
+    let elements = section.into_iter().flat_map(|section| section.children());
+    let by_id: BTreeMap<_, _> = elements.map(|element| (element.attr("id"), element)).collect();
+    let with_xml = |entry: text::Object| {
+        let xml = by_id.get(&entry.id.as_deref()).map(|element| element.to_xml(Style::Compact));
+        Listed { entry, xml: xml.unwrap_or_default() }
+    };
+    let found: Vec<Listed> = found.into_iter().map(with_xml).collect();
+    print_list(session.json, &found, |listed| listed.entry.text.clone());
     Ok(())
 }
