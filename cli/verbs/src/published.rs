@@ -1,10 +1,12 @@
-//! Checks that the published schema of results mentions every verb.
+//! Checks that the published schema of results mentions every verb, and that verbs, results and exit codes
+//! are compatible with all releases (`tests/surface/README.md`).
 
 use std::collections::BTreeSet;
 
 use clap::Command;
+use tests_surface::{Surface, check, of_command, of_results};
 
-use crate::command;
+use crate::{command, outcome};
 
 /// Verbs without a result, which refuse `--json` if they print something else. Those that can be previewed
 /// print the preview.
@@ -43,10 +45,13 @@ fn verbs(at: &Command, path: &str, found: &mut Vec<(String, bool)>) {
     }
 }
 
+fn schema() -> serde_json::Value {
+    serde_json::from_str(include_str!("../../../manual/src/schema.json")).unwrap()
+}
+
 #[test]
 fn the_schema_has_the_results_of_every_verb() {
-    let text = include_str!("../../../manual/src/schema.json");
-    let schema: serde_json::Value = serde_json::from_str(text).unwrap();
+    let schema = schema();
     let defined: BTreeSet<&str> =
         schema["$defs"].as_object().unwrap().keys().map(String::as_str).collect();
     let mut all = Vec::new();
@@ -65,4 +70,28 @@ fn the_schema_has_the_results_of_every_verb() {
         "say in manual/src/schema.json what these verbs print, or add them here: {unknown:?}; there are no \
          such verbs: {gone:?}"
     );
+}
+
+#[test]
+fn verb_surface_is_compatible() {
+    check("verbs", &of_command(command()));
+}
+
+#[test]
+fn result_surface_is_compatible() {
+    check("results", &of_results(&schema()));
+}
+
+#[test]
+fn exit_code_surface_is_compatible() {
+    let mut surface = Surface::default();
+    for (code, _) in outcome::STATUSES {
+        surface.add(&format!("systole {code}"), "documented");
+    }
+    surface.add(&format!("systole {}", outcome::OUTSTANDING), "dry run found changes");
+    surface.add(&format!("systole {}", outcome::DECLINED), "declined");
+    for (code, name, _) in cli_tools::exit::EXITS {
+        surface.add(&format!("tools {name}"), code.to_string());
+    }
+    check("exit-codes", &surface);
 }

@@ -583,4 +583,24 @@ mod tests {
             assert!(known.contains(&name) || known.contains(&base), "there is no metric {name}");
         }
     }
+
+    #[test]
+    fn metric_surface_is_compatible() {
+        let (mut surface, mut metric) = (tests_surface::Surface::default(), "");
+        let text = recorded_text();
+        for line in text.lines() {
+            let declared = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' '));
+            if let Some((name, kind)) = declared {
+                metric = name;
+                surface.add(metric, kind);
+            } else if !line.starts_with('#')
+                && let Some((_, labels)) = line.split_once('{')
+            {
+                for (label, _) in labels.split("\",").filter_map(|pair| pair.split_once('=')) {
+                    surface.add(metric, format!("label {label}"));
+                }
+            }
+        }
+        tests_surface::check("metrics", &surface);
+    }
 }

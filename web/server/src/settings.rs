@@ -157,4 +157,9 @@ mod tests {
         assert!(check("systole-web --tls off").unwrap_err().contains("--plain-text"));
         assert!(check("systole-web --certificate x").is_err(), "its key is missing");
     }
+
+    #[test]
+    fn verb_surface_is_compatible() {
+        tests_surface::check("web-verbs", &tests_surface::of_command(Cli::command()));
+    }
 }

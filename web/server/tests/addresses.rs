@@ -96,3 +96,9 @@ fn what_does_not_exist_is_a_problem_with_a_remedy() {
     assert!(response.headers.contains("\r\ncontent-type: application/problem+json"));
     assert!(response.body.contains("\"remedy\":"), "{}", response.body);
 }
+
+#[test]
+fn api_surface_is_compatible() {
+    let text = Server::start().ask("GET", "/api/v1/openapi.json").body;
+    tests_surface::check("api", &tests_surface::of_openapi(&serde_json::from_str(&text).unwrap()));
+}
