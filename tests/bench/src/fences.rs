@@ -1,147 +1,182 @@
 //! Time from a power cut until its fence is confirmed, for each kind of fence device, and until the
 //! resources run elsewhere if there is none.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tests_lab::{
-    BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Cluster, Loss, SharedDisk, UNPACKED, Watchdogs,
-};
+use anyhow::ensure;
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab, Loss, SharedDisk, UNPACKED, Watchdogs};
 
+use crate::config::{IPMI_AGENT, fence_device, ipmi_devices};
+use crate::pacemaker::{DEBIAN_IPMI_AGENT, debian_ipmi_agent};
 use crate::report::Report;
-use crate::steps::{Events, wall_ms};
-
-/// The node that loses its power, and one that sees it.
-const VICTIM: &str = "node3";
-const WITNESS: &str = "node1";
-
-/// The name of Debian's agent here: on the hosts, `fence_ipmilan` is the built-in one.
-const DEBIAN: &str = "fence_debian_ipmilan";
+use crate::stack::{Stack, Stacks};
+use crate::testbed::Testbed;
 
 const REDFISH_PORT: u16 = 8443;
 
-/// What is measured elsewhere.
-const OTHERS: &str = "
-Not measured here: fence_scsi. The log in the test `storage` of tests/lab says when its fence was confirmed.
-";
-
-/// Without a fence device, the others wait for as long.
+/// Without a fence device, the surviving nodes wait this long.
 const WATCHDOG_TIMEOUT: &str = "5s";
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Kind {
+    /// IPMI with the built-in agent
+    Ipmi,
+    /// IPMI with Debian's fence_ipmilan
+    Ipmilan,
+    /// Redfish with the built-in agent
+    Redfish,
+    /// fence_kdump, then IPMI (Systole only)
+    Kdump,
+    /// SBD with one disk (Systole only)
+    Sbd,
+    /// Watchdogs without a fence device (Systole only)
+    Watchdog,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Kind::Ipmi => "IPMI, built-in agent",
+            Kind::Ipmilan => "IPMI, Debian's fence_ipmilan",
+            Kind::Redfish => "Redfish, built-in agent",
+            Kind::Kdump => "fence_kdump, then IPMI",
+            Kind::Sbd => "SBD, one disk with msgwait 6 s",
+            Kind::Watchdog => "Watchdogs alone",
+        }
+    }
+
+    /// With the other kinds, Pacemaker waits for a configured timeout, which is not worth measuring.
+    fn has_baseline(self) -> bool {
+        matches!(self, Kind::Ipmi | Kind::Ipmilan | Kind::Redfish)
+    }
+}
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// How often the power is cut for each kind
     #[arg(long, default_value_t = 3)]
     runs: usize,
+    /// Measure only these kinds
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Kind>,
+    #[command(flatten)]
+    stacks: Stacks,
     /// Print JSON with all values instead of a table
     #[arg(long)]
     json: bool,
 }
 
-/// A fence device: its name, and its agent with parameters.
-type Device = (String, String);
-
-/// The devices of a cluster whose hosts watch a disk.
-type Devices = fn(&Cluster, &SharedDisk) -> anyhow::Result<Vec<Device>>;
-
-const KINDS: [(&str, Devices); 5] = [
-    ("IPMI, built-in agent", |cluster, _| ipmi("fence_systole_ipmi", cluster)),
-    ("IPMI, Debian's fence_ipmilan", |cluster, _| ipmi(DEBIAN, cluster)),
-    ("Redfish, built-in agent", redfish),
-    ("fence_kdump, then IPMI", dump),
-    ("SBD, one disk with msgwait 6 s", |_, disk| {
-        Ok(vec![("disk".to_owned(), format!("fence_systole_sbd devices={}", disk.path()))])
-    }),
-];
-
-fn ipmi(agent: &str, cluster: &Cluster) -> anyhow::Result<Vec<Device>> {
-    let device = |node: &String| {
-        let login = format!("username={BMC_USER} password={BMC_PASSWORD} lanplus=1 cipher=3");
-        let ip = cluster.bmc_address(node)?;
-        Ok((format!("power-{node}"), format!("{agent} ip={ip} {login} pcmk_host_list={node}")))
-    };
-    cluster.nodes().iter().map(device).collect()
-}
-
-fn redfish(cluster: &Cluster, _: &SharedDisk) -> anyhow::Result<Vec<Device>> {
-    let ip = cluster.address(CLIENT)?;
-    let map: Vec<String> = cluster.nodes().iter().map(|node| format!("{node}:{node}")).collect();
-    let device = format!(
-        "fence_systole_redfish ip={ip} ipport={REDFISH_PORT} username={BMC_USER} \
-         password={BMC_PASSWORD} ssl_insecure=1 pcmk_host_map={}",
-        map.join(";")
-    );
-    Ok(vec![("redfish".to_owned(), device)])
-}
-
-/// The first device by name is used first.
-fn dump(cluster: &Cluster, _: &SharedDisk) -> anyhow::Result<Vec<Device>> {
-    // No crash kernel is loaded here, which the monitor would report.
-    let device = format!(
-        "fence_systole_kdump timeout=60 pcmk_host_list={VICTIM} pcmk_monitor_action=metadata"
-    );
-    let mut devices = ipmi("fence_systole_ipmi", cluster)?;
-    devices.push(("dump".to_owned(), device));
-    Ok(devices)
-}
-
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let disks = [SharedDisk::new()?];
-    let agents = format!("{UNPACKED}/fence-agents/usr");
-    // With hosts that are back sooner than an agent has finished, a fence has hit the wrong
-    // incarnation of its node, and the next one waits.
-    let boot = ["sh", "-c", "sleep 9; exec systole daemon"];
-    let lab = Cluster::lab("fences", 3)
-        .command(boot)
-        .bmc(Bmc::Embedded)
-        .watch_disks(&disks)?
-        .tool(DEBIAN, format!("{agents}/sbin/fence_ipmilan"))
-        .env("PYTHONPATH", format!("{agents}/share/fence"));
-    let cluster = Cluster::start_lab(lab.build()?);
-    cluster.start_redfish(REDFISH_PORT)?;
+    let all = <Kind as clap::ValueEnum>::value_variants();
+    let kinds = if args.only.is_empty() { all } else { &args.only };
+    let stacks = args.stacks.selected();
     let mut report = Report::default();
-    for (name, devices) in KINDS {
-        let devices = devices(&cluster, &disks[0])?;
-        for (id, device) in &devices {
-            cluster.must(WITNESS, &format!("--force stonith create {id} {device}"));
-        }
-        for run in 1..=args.runs {
-            eprintln!("{name}, run {run} of {}", args.runs);
-            cluster.settle();
-            report.add(name, "s", cut_power(&cluster)?.as_secs_f64());
-        }
-        for (id, _) in &devices {
-            cluster.must(WITNESS, &format!("resource delete {id}"));
+    for kind in kinds {
+        for stack in &stacks {
+            match (kind, stack) {
+                (_, Stack::Pacemaker) if !kind.has_baseline() => {}
+                (Kind::Watchdog, _) => measure_watchdogs(args.runs, &mut report)?,
+                _ => measure_device(*kind, *stack, args.runs, &mut report)?,
+            }
         }
     }
-    drop(cluster);
-    let nodes = Watchdogs::start("watchdogs", WATCHDOG_TIMEOUT)?;
-    for (name, loss) in [("power cut", Loss::Power), ("partition", Loss::Network)] {
-        let name = format!("Watchdogs alone ({WATCHDOG_TIMEOUT}), {name} to address elsewhere");
-        for run in 1..=args.runs {
-            eprintln!("{name}, run {run} of {}", args.runs);
-            report.add(&name, "s", nodes.lose(loss)?.took.as_secs_f64());
-        }
+    report.print(args.json);
+    Ok(())
+}
+
+fn measure_device(
+    kind: Kind,
+    stack: Stack,
+    runs: usize,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let mut lab = Lab::cluster("fences", 3)
+        .bmc(Bmc::Embedded)
+        .tool(DEBIAN_IPMI_AGENT, debian_ipmi_agent())
+        .env("PYTHONPATH", format!("{UNPACKED}/fence-agents/usr/share/fence"));
+    let mut disks = Vec::new();
+    if kind == Kind::Sbd {
+        disks.push(SharedDisk::new()?);
+        lab = lab.watch_disks(&disks)?;
     }
-    if args.json {
-        println!("{:#}", report.json());
-    } else {
-        print!("{}{OTHERS}", report.table());
+    let testbed = Testbed::start(stack, lab)?;
+    if kind == Kind::Redfish {
+        testbed.start_redfish(REDFISH_PORT)?;
+        let listens = format!("ss -ltn | grep -q :{REDFISH_PORT}");
+        testbed.poll("the Redfish BMC listens", || testbed.sh(CLIENT, &listens).is_ok())?;
+    }
+    testbed.configure(&format!("<resources>{}</resources>", devices(kind, &testbed, &disks)?))?;
+    testbed.wait_idle()?;
+    for run in 1..=runs {
+        eprintln!("{}, {}, run {run} of {runs}", stack.name(), kind.name());
+        report.add_time(stack, kind.name(), cut_power(&testbed)?);
     }
     Ok(())
 }
 
-/// Cuts the power of a node, and returns how long it took until its fence was confirmed.
-fn cut_power(cluster: &Cluster) -> anyhow::Result<Duration> {
-    let events = Events::of(cluster, WITNESS)?;
-    let since_ms = wall_ms();
-    cluster.power_off(VICTIM)?;
-    let mut fenced = None;
-    cluster.wait("the fence is confirmed", || {
-        fenced = events.steps(since_ms, VICTIM, "")[2];
-        fenced.is_some()
-    });
-    // A device that switches nothing leaves it off, and another one may be faster.
-    let _ = cluster.power_on(VICTIM);
-    cluster.wait_formed();
-    Ok(Duration::from_millis(fenced.unwrap_or_default()))
+/// The fence devices of a kind, as XML.
+fn devices(kind: Kind, lab: &Lab, disks: &[SharedDisk]) -> anyhow::Result<String> {
+    Ok(match kind {
+        Kind::Ipmi => ipmi_devices(lab, IPMI_AGENT)?,
+        Kind::Ipmilan => ipmi_devices(lab, DEBIAN_IPMI_AGENT)?,
+        Kind::Redfish => {
+            let map: Vec<_> = lab.nodes().iter().map(|node| format!("{node}:{node}")).collect();
+            let parameters = format!(
+                "ip={} ipport={REDFISH_PORT} username={BMC_USER} password={BMC_PASSWORD} \
+                 ssl_insecure=1 pcmk_host_map={}",
+                lab.address(CLIENT)?,
+                map.join(";")
+            );
+            fence_device("redfish", "fence_systole_redfish", &parameters)
+        }
+        Kind::Kdump => {
+            // No crash kernel is loaded here, which the monitor would report.
+            let parameters = format!(
+                "timeout=60 pcmk_host_list={} pcmk_monitor_action=metadata",
+                lab.nodes().join(",")
+            );
+            // Devices are tried in the order of their names.
+            fence_device("dump", "fence_systole_kdump", &parameters)
+                + &ipmi_devices(lab, IPMI_AGENT)?
+        }
+        Kind::Sbd => {
+            let paths: Vec<_> = disks.iter().map(SharedDisk::path).collect();
+            fence_device("disk", "fence_systole_sbd", &format!("devices={}", paths.join(";")))
+        }
+        Kind::Watchdog => String::new(),
+    })
+}
+
+/// Cuts the power of a node other than the DC; returns the time until the DC's fencing history has
+/// the successful fence.
+fn cut_power(testbed: &Testbed) -> anyhow::Result<Duration> {
+    let dc = testbed.wait_ready()?;
+    let victim = testbed.another(&[&dc]);
+    // Without `--verbose`, only the last fence is listed.
+    let successes = || {
+        let history = testbed
+            .run(&dc, &["stonith_admin", "--history", victim, "--verbose", "--output-as=xml"]);
+        history.map(|xml| xml.matches("status=\"success\"").count())
+    };
+    let before = successes()?;
+    let began = Instant::now();
+    testbed.power_off(victim)?;
+    testbed.poll("the fence is confirmed", || successes().is_ok_and(|count| count > before))?;
+    let took = began.elapsed();
+    testbed.rejoin(victim)?;
+    ensure!(testbed.switched_off(&dc, began).is_none(), "{dc} was fenced as well");
+    Ok(took)
+}
+
+fn measure_watchdogs(runs: usize, report: &mut Report) -> anyhow::Result<()> {
+    let nodes = Watchdogs::start("watchdogs", WATCHDOG_TIMEOUT)?;
+    for (fault, loss) in [("power cut", Loss::Power), ("partition", Loss::Network)] {
+        let kind = Kind::Watchdog.name();
+        let name = format!("{kind} ({WATCHDOG_TIMEOUT}), {fault} to address elsewhere");
+        for run in 1..=runs {
+            eprintln!("{name}, run {run} of {runs}");
+            report.add_time(Stack::Systole, &name, nodes.lose(loss)?.took);
+        }
+    }
+    Ok(())
 }

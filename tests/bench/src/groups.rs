@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// How long each run takes, in seconds
     #[arg(long, default_value_t = 3)]
     seconds: u32,
+    /// How often each rate is measured; the median counts
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    runs: u16,
     /// Only with encryption
     #[arg(long)]
     encrypted: bool,
@@ -156,28 +159,37 @@ fn measure(
     let mut figures = Vec::new();
     for size in &args.sizes {
         for is_alone in [true, false] {
-            let group = format!("rate-{size}-{is_alone}");
-            let run = |at: usize, node: &String| {
-                let sends = u8::from(at == 0 || !is_alone);
-                exec(node, &group, &format!("rate {members} {size} {} {sends}", args.seconds))
-            };
-            let rates = thread::scope(|scope| {
-                let each = nodes.iter().enumerate().map(|(at, node)| {
-                    scope.spawn({
-                        let run = &run;
-                        move || run(at, node)
-                    })
-                });
-                let each: Vec<_> = each.collect();
-                each.into_iter()
-                    .map(|run| run.join().expect("no panic"))
-                    .collect::<Result<Vec<_>, _>>()
-            })?;
-            let rate = rates
-                .iter()
-                .filter_map(|text| text.trim().strip_prefix("rate ")?.parse::<f64>().ok());
+            let mut totals = Vec::new();
+            for number in 0..args.runs {
+                let group = format!("rate-{size}-{is_alone}-{number}");
+                let run = |at: usize, node: &String| {
+                    let sends = u8::from(at == 0 || !is_alone);
+                    exec(node, &group, &format!("rate {members} {size} {} {sends}", args.seconds))
+                };
+                let rates = thread::scope(|scope| {
+                    let each = nodes.iter().enumerate().map(|(at, node)| {
+                        scope.spawn({
+                            let run = &run;
+                            move || run(at, node)
+                        })
+                    });
+                    let each: Vec<_> = each.collect();
+                    each.into_iter()
+                        .map(|run| run.join().expect("no panic"))
+                        .collect::<Result<Vec<_>, _>>()
+                })?;
+                let rate = rates
+                    .iter()
+                    .filter_map(|text| text.trim().strip_prefix("rate ")?.parse::<f64>().ok());
+                totals.push(rate.sum::<f64>());
+            }
+            totals.sort_by(f64::total_cmp);
             let senders = if is_alone { "one sender" } else { "all send" };
-            figures.push((format!("{size} bytes, {senders}: messages/s"), false, rate.sum()));
+            figures.push((
+                format!("{size} bytes, {senders}: messages/s"),
+                false,
+                totals[totals.len() / 2],
+            ));
         }
         // A sender may get its own message back before that has been sent to anybody else.
         for (verb, until) in [("trip", "back at the sender"), ("ask", "answered by another")] {

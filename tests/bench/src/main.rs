@@ -1,21 +1,26 @@
-//! Benchmarks: `cargo run --profile dist -p tests-bench -- fences`, `figures`, `groups`, `nodes`,
-//! `policy`, `remotes` or `tools`.
+//! Benchmarks: `cargo run --release -p tests-bench -- NAME`; `--help` lists them.
 //!
-//! `figures` measures the time until a client can reach the address again, on simulated hosts with
-//! the real daemon; the steps in between are taken from the daemon's events. `fences` compares the
-//! kinds of fence devices. `groups` measures messages through Corosync's libraries, with Corosync and with Systole. `nodes` starts a large cluster, `policy` measures the policy engine,
-//! `tools` the compatible tools and changes of the CIB.
+//! Each measures Systole and, as the baseline, Debian's Pacemaker and Corosync in the same run.
+//! [`testbed::Testbed`] is a cluster of either stack on simulated hosts. The method and the current
+//! results are in `manual/src/performance.md`.
 
+mod config;
+mod failover;
 mod fences;
 mod figures;
+mod footprint;
 mod groups;
+mod headline;
 mod installed;
-mod memory;
 mod nodes;
+mod pacemaker;
 mod policy;
 mod remotes;
 mod report;
+mod stack;
+mod status;
 mod steps;
+mod testbed;
 mod tools;
 
 use std::process::Command;
@@ -23,7 +28,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use clap::Parser;
 
-/// Measures Systole on this machine.
+/// Measures Systole beside Pacemaker and Corosync on this machine.
 #[derive(Parser)]
 enum Verb {
     /// Time from a power cut until the fence is confirmed, for each kind of device. Needs root,
@@ -34,6 +39,8 @@ enum Verb {
     /// Messages of process groups, beside Corosync. Needs root, Debian's package corosync, and a build of
     /// membership-libraries and tests-xtask
     Groups(groups::Args),
+    /// Start, failover, resource starts and memory of three nodes. Needs root and resource-agents
+    Headline(headline::Args),
     /// Start of a large cluster on this machine, and whether it stays together. Needs root
     Nodes(nodes::Args),
     /// Speed and memory of the policy engine
@@ -51,6 +58,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Fences(args) => fences::run(&args),
         Verb::Figures(args) => figures::run(&args),
         Verb::Groups(args) => groups::run(&args),
+        Verb::Headline(args) => headline::run(&args),
         Verb::Nodes(args) => nodes::run(&args),
         Verb::Policy(args) => policy::run(&args),
         Verb::Remotes(args) => remotes::run(&args),
@@ -67,8 +75,9 @@ fn build_systole() -> anyhow::Result<()> {
     build.args(["-p", "tests-xtask"]);
     // `target/PROFILE/tests-bench`; that of the profile `dev` is `debug`.
     let program = std::env::current_exe().context("cannot find this program")?;
-    let folder = program.parent().and_then(|folder| folder.file_name());
-    let profile = folder.and_then(|name| name.to_str()).context("this program has no profile")?;
+    let directory = program.parent().and_then(|directory| directory.file_name());
+    let profile =
+        directory.and_then(|name| name.to_str()).context("this program has no profile")?;
     build.args(["--profile", if profile == "debug" { "dev" } else { profile }]);
     let status = build.status().context("cannot run cargo")?;
     ensure!(status.success(), "systole could not be built");

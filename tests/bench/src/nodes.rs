@@ -1,32 +1,36 @@
-//! Many real daemons on this machine: how soon they are one cluster, and whether they stay one.
+//! A large cluster on this machine: its start, its idle cost, its stability and the loss of a node.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use crm_api::{Info, Request, Response};
-use crm_ipc::Client;
-use tests_lab::{Bmc, Cluster, Lab};
+use anyhow::Context;
+use tests_lab::{Bmc, Lab};
 
+use crate::footprint::cpu_time;
 use crate::report::Report;
-use crate::steps::{Events, run_dir_of, wall_ms};
-use crate::tools::daemons_cpu;
+use crate::stack::{Stack, Stacks};
+use crate::steps::{Events, wall_ms};
+use crate::testbed::Testbed;
 
-/// The time limit for each step.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// The interval for asking the daemons.
-const LOOK: Duration = Duration::from_millis(50);
+/// Pacemaker runs eight processes per node. With more nodes than this on a small machine, the
+/// result would mostly show their competition for the CPU.
+const BASELINE_NODES_MAX: usize = 16;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How many nodes
+    /// How many nodes; above 16, Pacemaker runs only if --stacks names it
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=89))]
     count: u16,
     /// How many seconds they have to stay together
     #[arg(long, default_value_t = 60)]
     stay: u64,
-    /// Keep the daemons' logs in this folder
-    #[arg(long, value_name = "FOLDER")]
+    /// How often each figure is measured
+    #[arg(long, default_value_t = 1)]
+    runs: usize,
+    #[command(flatten)]
+    stacks: Stacks,
+    /// Keep the daemons' logs of the last run in this directory
+    #[arg(long, value_name = "DIRECTORY")]
     logs: Option<PathBuf>,
     /// Print JSON instead of a table
     #[arg(long)]
@@ -34,108 +38,111 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    if let Some(folder) = &args.logs {
-        std::fs::create_dir_all(folder)
-            .with_context(|| format!("cannot make {}", folder.display()))?;
+    if let Some(directory) = &args.logs {
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
     }
-    let logs = args.logs.as_ref().map(std::fs::canonicalize).transpose()?;
-    let many = Many::boot(args.count.into())?;
+    let stacks = args.stacks.selected_for(args.count.into(), BASELINE_NODES_MAX);
     let mut report = Report::default();
+    for run in 1..=args.runs {
+        for stack in &stacks {
+            eprintln!("{}, run {run} of {}", stack.name(), args.runs);
+            let lab = Lab::cluster("nodes", args.count.into()).bmc(Bmc::None);
+            let testbed = Testbed::boot(*stack, lab)?;
+            let result = start(&testbed, &mut report).and_then(|dc| {
+                stay(&testbed, args.stay, &mut report)?;
+                lose_node(&testbed, &dc, &mut report)
+            });
+            let kept = args.logs.as_ref().map(|directory| keep_logs(&testbed, directory));
+            result.and(kept.transpose())?;
+        }
+    }
+    report.print(args.json);
+    Ok(())
+}
+
+/// Starts the daemons and returns the DC.
+fn start(testbed: &Testbed, report: &mut Report) -> anyhow::Result<String> {
+    let stack = testbed.stack;
     let began = Instant::now();
-    for node in many.cluster.nodes() {
-        let log = logs.as_ref().map_or("/dev/null".into(), |folder| folder.join(node));
-        let start = format!("exec systole daemon 2>'{}'", log.display());
-        many.cluster.spawn(node, &["sh", "-c", &start])?;
-    }
-    let mut add = |step: &str, value: Duration| report.add(step, "s", value.as_secs_f64());
-    add("all daemons are started", began.elapsed());
-    let nodes = many.cluster.nodes().len();
-    let members = |info: &Info| info.nodes.iter().filter(|(.., member)| *member).count();
-    many.wait("all are members", |info| members(info) == nodes)?;
-    add("all are members", began.elapsed());
-    many.wait("all know the DC", |info| members(info) == nodes && info.dc.is_some())?;
-    add("all have joined the DC", began.elapsed());
-    many.wait("the DC is idle", |info| {
-        info.dc.as_ref() != Some(&info.name) || info.state == "S_IDLE"
-    })?;
-    add("the DC has nothing left to do", began.elapsed());
-    let before = daemons_cpu(&many.cluster)?;
-    add("processor time of all daemons until then", before);
+    testbed.start_daemons()?;
+    report.add_time(stack, "all daemons are started", began.elapsed());
+    let dc = testbed.wait_ready()?;
+    report.add_time(stack, "all have joined the DC", began.elapsed());
+    testbed.poll("the DC is idle", || testbed.is_idle(&dc))?;
+    report.add_time(stack, "the DC is idle", began.elapsed());
+    report.add_time(stack, "CPU time of all daemons until then", cpu_time(testbed)?);
+    Ok(dc)
+}
 
-    let stay = Duration::from_secs(args.stay);
-    let events: Vec<Events> = many
-        .cluster
-        .nodes()
-        .iter()
-        .map(|node| Events::of(&many.cluster, node))
-        .collect::<Result<_, _>>()?;
-    std::thread::sleep(stay);
-    let alarms = events.iter().map(Events::alarms).max().unwrap_or_default();
-    let used = daemons_cpu(&many.cluster)?.saturating_sub(before);
-    add(
-        "processor time of a daemon in a minute",
-        used * 60 / (args.stay.max(1) as u32) / nodes as u32,
-    );
-    report.add(&format!("false alarms in {} s", args.stay), "", alarms as f64);
+/// The event streams of all nodes; none with Pacemaker.
+fn events(testbed: &Testbed) -> anyhow::Result<Vec<Events>> {
+    let nodes = testbed.nodes().iter();
+    nodes.filter_map(|node| Events::if_systole(testbed, node).transpose()).collect()
+}
 
-    let lost = many.cluster.nodes()[nodes / 2].clone();
-    let (since, since_ms) = (Instant::now(), wall_ms());
-    many.cluster.power_off(&lost)?;
-    many.wait("the others continue without a lost node", |info| members(info) == nodes - 1)?;
-    let answered = since.elapsed();
-    let steps: Vec<_> = events.iter().map(|of| of.steps(since_ms, &lost, "")).collect();
-    let noticed = steps.iter().filter_map(|[gathers, ..]| *gathers).min();
-    let left_out = steps.iter().filter_map(|[_, membership, ..]| *membership).max();
-    for (step, ms) in [("a lost node is noticed", noticed), ("all have left it out", left_out)] {
-        let ms = ms.with_context(|| format!("no daemon has reported that {step}"))?;
-        report.add(step, "s", Duration::from_millis(ms).as_secs_f64());
-    }
-    report.add("all have said so when asked", "s", answered.as_secs_f64());
-    if args.json {
-        println!("{:#}", report.json());
-    } else {
-        print!("{}", report.table());
+/// Leaves the cluster alone for some time.
+fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<()> {
+    let stack = testbed.stack;
+    let ring = || {
+        let text = testbed.run(&testbed.nodes()[0], &["corosync-quorumtool", "-s"])?;
+        let line = text.lines().find(|line| line.starts_with("Ring ID"));
+        line.map(str::to_owned).context("corosync-quorumtool shows no ring ID")
+    };
+    testbed.wait_idle()?;
+    let (events, ring_before) = (events(testbed)?, ring()?);
+    let (began, cpu_before) = (Instant::now(), cpu_time(testbed)?);
+    std::thread::sleep(Duration::from_secs(seconds));
+    let used = cpu_time(testbed)?.saturating_sub(cpu_before);
+    let node_minutes = testbed.nodes().len() as f64 * began.elapsed().as_secs_f64() / 60.0;
+    report.add_time(stack, "CPU time per idle node and minute", used.div_f64(node_minutes));
+    let changed = u8::from(ring()? != ring_before);
+    report.add(stack, &format!("ring changed in {seconds} s (1: yes)"), "", changed.into());
+    if let Some(alarms) = events.iter().map(Events::alarms).max() {
+        report.add(stack, &format!("false alarms in {seconds} s"), "", alarms as f64);
     }
     Ok(())
 }
 
-/// Hosts that are up and run nothing yet, and the sockets that their daemons will have.
-struct Many {
-    cluster: Cluster,
-    sockets: Vec<(String, PathBuf)>,
+/// Cuts the power of a node other than the DC.
+fn lose_node(testbed: &Testbed, dc: &str, report: &mut Report) -> anyhow::Result<()> {
+    let stack = testbed.stack;
+    let lost = testbed.another(&[dc]);
+    let events = events(testbed)?;
+    let (began, began_ms) = (Instant::now(), wall_ms());
+    testbed.power_off(lost)?;
+    testbed.poll("the others continue without a lost node", || {
+        let members = testbed.run(dc, &["crm_node", "--partition"]).unwrap_or_default();
+        members.split_whitespace().count() == testbed.nodes().len() - 1
+    })?;
+    report.add_time(stack, "power cut until the DC has the new membership", began.elapsed());
+    if events.is_empty() {
+        return Ok(());
+    }
+    let steps = || events.iter().map(|of| of.steps(began_ms, lost, ""));
+    testbed.poll("all nodes report the new membership", || {
+        steps().filter(|[_, membership, ..]| membership.is_some()).count() == events.len() - 1
+    })?;
+    let noticed = steps().filter_map(|[suspected, ..]| suspected).min();
+    let left_out = steps().filter_map(|[_, membership, ..]| membership).max();
+    for (step, ms) in [("a lost node is noticed", noticed), ("all have left it out", left_out)] {
+        let ms = ms.with_context(|| format!("no daemon has reported that {step}"))?;
+        report.add_time(stack, step, Duration::from_millis(ms));
+    }
+    Ok(())
 }
 
-impl Many {
-    fn boot(count: usize) -> anyhow::Result<Many> {
-        let lab = Lab::cluster("nodes", count).command(["sleep", "infinity"]).bmc(Bmc::None);
-        let cluster = Cluster::of(lab.build()?);
-        cluster.power_on_nodes()?;
-        let socket =
-            |node: &String| Ok((node.clone(), run_dir_of(&cluster, node)?.join("systole.sock")));
-        let sockets = cluster.nodes().iter().map(socket).collect::<anyhow::Result<_>>()?;
-        Ok(Many { cluster, sockets })
+fn keep_logs(testbed: &Testbed, directory: &Path) -> anyhow::Result<()> {
+    for node in testbed.nodes() {
+        let (log, name) = match testbed.stack {
+            Stack::Systole => (testbed.folder(node)?.join("console.log"), node.clone()),
+            Stack::Pacemaker => (
+                testbed.disk(node, Path::new("/var/log/pacemaker/pacemaker.log"))?,
+                format!("{node}.pacemaker"),
+            ),
+        };
+        std::fs::copy(&log, directory.join(name))
+            .with_context(|| format!("cannot copy {}", log.display()))?;
     }
-
-    /// Waits until each daemon that is up has said once that `condition` holds.
-    fn wait(&self, what: &str, condition: impl Fn(&Info) -> bool) -> anyhow::Result<()> {
-        let began = Instant::now();
-        let mut rest: Vec<&(String, PathBuf)> = self.sockets.iter().collect();
-        rest.retain(|(node, _)| self.cluster.is_on(node).unwrap_or(false));
-        while !rest.is_empty() {
-            rest.retain(|(_, socket)| !ask(socket).is_ok_and(|info| condition(&info)));
-            if began.elapsed() > PATIENCE {
-                let names: Vec<&str> = rest.iter().map(|(node, _)| node.as_str()).collect();
-                bail!("not within {PATIENCE:?}: {what}; missing are {}", names.join(", "));
-            }
-            std::thread::sleep(LOOK);
-        }
-        Ok(())
-    }
-}
-
-fn ask(socket: &Path) -> anyhow::Result<Info> {
-    match Client::connect_to(socket)?.ask(&Request::Info)? {
-        Response::Info(info) => Ok(*info),
-        _ => bail!("an unexpected answer"),
-    }
+    Ok(())
 }

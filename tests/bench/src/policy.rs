@@ -2,16 +2,14 @@
 //!
 //! Two kinds of figures: of the steps (parsing, model, plan) within this process, and of whole
 //! `crm_simulate` processes. All times are processor time, so that a busy machine matters little.
-//! If `PATH` has a `crm_simulate` that is not ours, it does the same work in between.
+//! Pacemaker's `crm_simulate` does the same work in between, as the baseline.
 
 pub(crate) mod shape;
 mod usage;
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +19,7 @@ use cib_xml::Doc;
 use crm_scheduler::PlanFlags;
 use serde_json::json;
 
-use crate::installed::other_on_path;
+use crate::installed::Tool;
 use shape::{Shape, State};
 use usage::Usage;
 
@@ -54,9 +52,15 @@ pub(crate) struct Args {
     /// Write the generated CIBs into this folder and keep them
     #[arg(long, value_name = "FOLDER", conflicts_with = "cibs")]
     keep: Option<PathBuf>,
-    /// Leave the other crm_simulate on PATH alone
+    /// Do not run Pacemaker's crm_simulate
     #[arg(long)]
     alone: bool,
+    /// Run Pacemaker's crm_simulate only on CIBs of up to this size
+    #[arg(long, value_name = "MB", conflicts_with = "alone")]
+    baseline_max: Option<f64>,
+    /// Run Pacemaker's crm_simulate with -R only; -S takes it much longer
+    #[arg(long, conflicts_with = "alone")]
+    baseline_plan_only: bool,
     /// Print JSON instead of tables
     #[arg(long)]
     json: bool,
@@ -92,14 +96,19 @@ struct Figures {
 
 /// The programs to run.
 struct Programs {
-    ours: PathBuf,
-    other: Option<PathBuf>,
+    ours: Tool,
+    other: Option<Tool>,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let ours = tests_lab::systole();
-    let other = if args.alone { None } else { other_on_path("crm_simulate")? };
-    let bench = Bench { programs: Programs { ours, other }, runs: usize::from(args.runs) };
+    let ours = Tool::ours("crm_simulate");
+    let other = if args.alone { None } else { Tool::baseline("crm_simulate")? };
+    let bench = Bench {
+        programs: Programs { ours, other },
+        runs: usize::from(args.runs),
+        other_bytes_max: args.baseline_max.map_or(u64::MAX, |mb| (mb * 1e6) as u64),
+        other_modes: if args.baseline_plan_only { &MODES[..1] } else { &MODES },
+    };
     if let Some(folder) = &args.cibs {
         return bench.folder(folder, args.json);
     }
@@ -116,7 +125,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let cases = generate(folder, &SHAPES)?;
     let growing = generate(folder, &growth)?;
     // Processes first: see `Usage::peak`.
-    let mut figures = bench.processes(&cases, bench.programs.other.as_deref())?;
+    let mut figures = bench.processes(&cases, bench.programs.other.as_ref())?;
     let mut growth = bench.processes(&growing, None)?;
     bench.steps(&cases, &mut figures)?;
     bench.steps(&growing, &mut growth)?;
@@ -155,14 +164,19 @@ const OTHER_MAX: Duration = Duration::from_secs(5);
 struct Bench {
     programs: Programs,
     runs: usize,
+    /// The other program does not get larger CIBs.
+    other_bytes_max: u64,
+    /// The first of [`MODES`], or all of them.
+    other_modes: &'static [&'static str],
 }
 
 impl Bench {
     /// Whole processes, ours and the other program in turns. The other one is slow: it runs as
     /// often as [`OTHER_MAX`] allows.
-    fn processes(&self, cases: &[Case], other: Option<&Path>) -> anyhow::Result<Vec<Figures>> {
+    fn processes(&self, cases: &[Case], other: Option<&Tool>) -> anyhow::Result<Vec<Figures>> {
         let mut all = Vec::new();
         for case in cases {
+            let other = other.filter(|_| case.bytes <= self.other_bytes_max);
             let mut figures = Figures {
                 processes: Vec::new(),
                 others: Vec::new(),
@@ -173,11 +187,9 @@ impl Bench {
                 plan: Duration::ZERO,
             };
             for mode in MODES {
-                let simulate = |program: &Path| {
-                    let mut command = Command::new(program);
-                    command.arg0("crm_simulate").args([mode, "-x"]).arg(&case.path);
-                    usage::of(&mut command)
-                };
+                let other = other.filter(|_| self.other_modes.contains(&mode));
+                let simulate =
+                    |tool: &Tool| usage::of(tool.command().args([mode, "-x"]).arg(&case.path));
                 let (mut ours, mut theirs, mut spent) = (Vec::new(), Vec::new(), Duration::ZERO);
                 for _ in 0..self.runs {
                     ours.push(simulate(&self.programs.ours)?);
@@ -236,7 +248,7 @@ impl Bench {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
             cases.push(Case::new(name, path)?);
         }
-        let mut figures = self.processes(&cases, self.programs.other.as_deref())?;
+        let mut figures = self.processes(&cases, self.programs.other.as_ref())?;
         self.steps(&cases, &mut figures)?;
         if json {
             println!("{:#}", json!({ "cases": to_json(&cases, &figures) }));
@@ -284,7 +296,7 @@ fn median(values: impl Iterator<Item = Duration>) -> Duration {
 fn sum(figures: &[Figures]) -> Figures {
     let usage = |pick: fn(&Figures) -> &[Usage]| {
         (0..MODES.len())
-            .filter(|_| figures.iter().all(|f| !pick(f).is_empty()))
+            .filter(|mode| figures.iter().all(|f| pick(f).len() > *mode))
             .map(|mode| Usage {
                 cpu: figures.iter().map(|f| pick(f)[mode].cpu).sum(),
                 peak: figures.iter().map(|f| pick(f)[mode].peak).max().unwrap_or_default(),
@@ -319,7 +331,7 @@ fn print_main(cases: &[Case], figures: &[Figures]) {
 fn print_rows(rows: &[(&Case, &Figures)]) {
     let width = rows.iter().map(|(case, _)| case.name.len()).max().unwrap_or_default();
     println!(
-        "{:width$}  {:>7}  {:>5}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>11}  {:>8}",
+        "{:width$}  {:>7}  {:>5}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>11}  {:>15}",
         "",
         "CIB",
         "parse",
@@ -331,11 +343,22 @@ fn print_rows(rows: &[(&Case, &Figures)]) {
         "-S",
         "peak",
         "peak / CIB",
-        "-R / -S"
+        "Pacemaker"
     );
     println!(
-        "{:width$}  {:>7}  {:>5}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>11}  {:>8}",
-        "", "MB", "MB/s", "ms", "ms", "ms", "ms", "cpu ms", "cpu ms", "MB", "-R / -S", "other is"
+        "{:width$}  {:>7}  {:>5}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>8}  {:>11}  {:>15}",
+        "",
+        "MB",
+        "MB/s",
+        "ms",
+        "ms",
+        "ms",
+        "ms",
+        "cpu ms",
+        "cpu ms",
+        "MB",
+        "-R / -S",
+        "-R / -S cpu ms"
     );
     for (case, f) in rows {
         let [plan, simulate] = [&f.processes[0], &f.processes[1]];
@@ -345,14 +368,13 @@ fn print_rows(rows: &[(&Case, &Figures)]) {
             .iter()
             .zip(&f.processes)
             .map(|(other, ours)| {
-                let ratio = other.cpu.as_secs_f64() / ours.cpu.as_secs_f64().max(1e-9);
                 let mark = if other.success && ours.success { "" } else { "!" };
-                format!("{ratio:.0}x{mark}")
+                format!("{:.0}{mark}", ms(other.cpu))
             })
             .collect();
         println!(
             "{:width$}  {:7.2}  {:5.0}  {:8.1}  {:8.1}  {:8.1}  {:8.1}  {:8.0}  {:8.0}  {:8.0}  \
-             {:>11}  {:>8}",
+             {:>11}  {:>15}",
             case.name,
             case.bytes as f64 / 1e6,
             speed(case.bytes, f.parse),

@@ -1,139 +1,153 @@
-//! Many remote nodes: how soon they run resources, and how soon all is known again after the loss of a
-//! cluster node that was connected to a third of them.
+//! Many remote nodes: how soon they run resources, and how soon the cluster recovers from the loss
+//! of a cluster node that was connected to a third of them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt;
+use std::time::Instant;
 
-use anyhow::{Context, bail};
-use tests_lab::{CLIENT, Cluster};
+use tests_lab::{Bmc, CLIENT, Lab};
 
 use crate::report::Report;
+use crate::stack::{Stack, Stacks};
+use crate::status::Status;
+use crate::testbed::Testbed;
+use crate::{config, footprint};
 
-/// The time limit for each step.
-const PATIENCE: Duration = Duration::from_secs(180);
-const LOOK: Duration = Duration::from_millis(250);
-const FIRST_PORT: u32 = 10_000;
-
-/// All remote nodes are on one host. Each has files of running resources of its own.
-const START: &str = r#"
-mkdir -p /run/resource-agents
-for number in $(seq $1); do
-    unshare -m sh -c "mount -t tmpfs own /run/resource-agents
-        exec systole remote --port $((10000 + number)) --run-dir /run/r$number" >/dev/null 2>&1 &
-done
-wait"#;
+/// Remote node `rN` listens on this port plus N.
+const PORT_BASE: u32 = 10_000;
+/// Pacemaker takes minutes for more remote nodes than this on a small machine.
+const BASELINE_REMOTES_MAX: usize = 50;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How many remote nodes; each runs two resources
+    /// How many remote nodes, each with two resources; above 50, Pacemaker runs only if --stacks
+    /// names it
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=500))]
     count: u32,
+    /// How often each figure is measured
+    #[arg(long, default_value_t = 1)]
+    runs: usize,
+    #[command(flatten)]
+    stacks: Stacks,
     /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let files = tempfile::tempdir()?;
-    let key = files.path().join("authkey");
-    std::fs::write(&key, "the key of this measurement")?;
-    let lab = Cluster::lab("remotes", 3).env("PCMK_authkey_location", &key);
-    let cluster = Cluster::start_lab(lab.build()?);
-    cluster.make_fence_devices();
-    // A lost node stays away, so that it takes no connections over.
-    cluster.must("node1", "property set stonith-action=off");
-    cluster.spawn(CLIENT, &["sh", "-c", START, "start", &args.count.to_string()])?;
-    let listening = format!("[ $(ss -ltn | grep -c ':10[0-9][0-9][0-9]') -ge {} ]", args.count);
-    wait("all remote daemons listen", || cluster.sh(CLIENT, &listening).is_ok())?;
-
+    let stacks = args.stacks.selected_for(args.count as usize, BASELINE_REMOTES_MAX);
     let mut report = Report::default();
-    let address = cluster.address(CLIENT)?.to_string();
-    let (resources, constraints) = configuration(args.count, &address);
-    for (section, text) in [("resources", resources), ("constraints", constraints)] {
-        let file = files.path().join(section);
-        std::fs::write(&file, format!("<{section}>{text}</{section}>"))?;
-        let file = file.display();
-        cluster.sh("node1", &format!("cibadmin --modify -o {section} --xml-file {file}"))?;
-    }
-    let began = Instant::now();
-    let is_complete = |status: &str| {
-        let resources = status.matches("ocf:systole:dummy):\t Started r").count();
-        online(status) == args.count as usize && resources == 2 * args.count as usize
-    };
-    let status = |node: &str| cluster.sh(node, "crm_mon -1").unwrap_or_default();
-    wait("all resources run on remote nodes", || is_complete(&status("node1")))?;
-    report.add("all resources run on remote nodes", "s", began.elapsed().as_secs_f64());
-    report.add("memory of a remote daemon alone", "KiB", private_kib(&cluster)?);
-
-    let starts = starts(&cluster, "node1")?;
-    let began = Instant::now();
-    cluster.power_off("node3")?;
-    let without = |status: &str| status.contains("OFFLINE: [ node3 ]") && is_complete(status);
-    wait("all is known again without a cluster node", || without(&status("node1")))?;
-    report.add("all is known again without a cluster node", "s", began.elapsed().as_secs_f64());
-    let after = self::starts(&cluster, "node1")?;
-    let restarted = after.iter().filter(|(key, at)| starts.get(*key) != Some(at)).count();
-    report.add("resources that were restarted", "", restarted as f64);
-    if args.json {
-        println!("{:#}", report.json());
-    } else {
-        print!("{}", report.table());
-    }
-    Ok(())
-}
-
-fn wait(what: &str, mut condition: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let began = Instant::now();
-    while !condition() {
-        if began.elapsed() > PATIENCE {
-            bail!("not within {PATIENCE:?}: {what}");
+    for run in 1..=args.runs {
+        for stack in &stacks {
+            eprintln!("{}, run {run} of {}", stack.name(), args.runs);
+            measure(*stack, args.count, &mut report)?;
         }
-        std::thread::sleep(LOOK);
     }
+    report.print(args.json);
     Ok(())
 }
 
-/// The connections, and two resources for each, which are looked for on their own node only.
-fn configuration(count: u32, address: &str) -> (String, String) {
+fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<()> {
+    let key = tempfile::NamedTempFile::new()?;
+    std::fs::write(&key, "the key of this measurement")?;
+    // Pacemaker's controller does not run as root.
+    std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644))?;
+    let lab = Lab::cluster("remotes", 3).bmc(Bmc::Embedded);
+    let testbed = Testbed::start(stack, lab.env("PCMK_authkey_location", key.path()))?;
+    let devices = config::ipmi_devices(&testbed, config::IPMI_AGENT)?;
+    testbed.configure(&format!("<resources>{devices}</resources>"))?;
+    start_remote_daemons(&testbed, count)?;
+    testbed.wait_idle()?;
+    let dc = testbed.wait_ready()?;
+
+    let sections = configuration(count, testbed.address(CLIENT)?);
+    let began = Instant::now();
+    testbed.configure(&sections)?;
+    let name = "all resources run on remote nodes";
+    testbed.poll(name, || is_complete(&testbed.status(&dc), count))?;
+    report.add_time(stack, name, began.elapsed());
+    testbed.wait_idle()?;
+    let memory = footprint::memory(&testbed, CLIENT)?;
+    let kib = memory.private / memory.processes as f64;
+    report.add(stack, "private memory of a remote daemon", "KiB", kib);
+
+    let before = starts(&testbed, &dc)?;
+    let lost = testbed.another(&[&dc]);
+    let began = Instant::now();
+    testbed.power_off(lost)?;
+    let name = "power cut of a cluster node until all are connected again";
+    testbed.poll(name, || {
+        let status = testbed.status(&dc);
+        status.offline.contains(lost) && is_complete(&status, count) && testbed.is_idle(&dc)
+    })?;
+    report.add_time(stack, name, began.elapsed());
+    let after = starts(&testbed, &dc)?;
+    let restarted = after.iter().filter(|(key, at)| before.get(*key) != Some(at)).count();
+    report.add(stack, "resources that were restarted", "", restarted as f64);
+    Ok(())
+}
+
+/// Starts all remote daemons on the client's host, each with a `/run` of its own.
+fn start_remote_daemons(testbed: &Testbed, count: u32) -> anyhow::Result<()> {
+    let daemon = match testbed.stack {
+        Stack::Systole => "exec systole remote",
+        // Without this file, libqb uses abstract sockets, of which a host has only one set.
+        Stack::Pacemaker => {
+            "mkdir -p /run/etc/libqb; touch /run/etc/libqb/force-filesystem-sockets
+            mount -t overlay overlay -o lowerdir=/run/etc:/etc /etc
+            PCMK_logfile=/run/pacemaker.log exec pacemaker-remoted"
+        }
+    };
+    for number in 1..=count {
+        let script = format!(
+            "set -e; mount -t tmpfs run /run; mkdir /run/resource-agents\n{daemon} --port {}",
+            PORT_BASE + number
+        );
+        testbed.spawn(CLIENT, &["unshare", "-m", "sh", "-c", &script])?;
+    }
+    let listening = format!("[ $(ss -ltn | grep -c ':10[0-9][0-9][0-9]') -ge {count} ]");
+    testbed.poll("all remote daemons listen", || testbed.sh(CLIENT, &listening).is_ok())
+}
+
+/// The connections, and two resources for each, which are probed on their own node only.
+fn configuration(count: u32, address: Ipv4Addr) -> String {
     let (mut resources, mut constraints) = (String::new(), String::new());
     for number in 1..=count {
-        let port = FIRST_PORT + number;
-        let _ = write!(
-            resources,
-            "<primitive id='r{number}' class='ocf' provider='pacemaker' type='remote'>\
-             <instance_attributes id='r{number}-i'><nvpair id='r{number}-s' name='server' \
-             value='{address}'/><nvpair id='r{number}-p' name='port' value='{port}'/>\
-             </instance_attributes><operations><op id='r{number}-m' name='monitor' \
-             interval='10s'/></operations></primitive>"
-        );
-        for own in ["a", "b"] {
-            let _ = write!(
-                resources,
-                "<primitive id='{own}{number}' class='ocf' provider='systole' type='dummy'>\
-                 <operations><op id='{own}{number}-m' name='monitor' interval='30s'/></operations>\
-                 </primitive>"
-            );
+        let remote = format!("r{number}");
+        let parameters = format!("server={address} port={}", PORT_BASE + number);
+        resources += &config::primitive(&remote, "ocf:pacemaker:remote", &parameters, 10);
+        for id in resources_of(number) {
+            resources += &config::primitive(&id, config::DUMMY_AGENT, "", 30);
             let _ = write!(
                 constraints,
-                "<rsc_location id='{own}{number}-l' rsc='{own}{number}' node='r{number}' \
-                 score='1000' resource-discovery='exclusive'/>"
+                "<rsc_location id='{id}-location' rsc='{id}' node='{remote}' score='1000' \
+                 resource-discovery='exclusive'/>"
             );
         }
     }
-    (resources, constraints)
+    format!("<resources>{resources}</resources><constraints>{constraints}</constraints>")
 }
 
-/// How many remote nodes are online.
-fn online(status: &str) -> usize {
-    let line = status.lines().find_map(|line| line.split("RemoteOnline: [").nth(1));
-    line.map_or(0, |names| names.trim_end_matches(']').split_whitespace().count())
+fn resources_of(number: u32) -> [String; 2] {
+    [format!("a{number}"), format!("b{number}")]
+}
+
+/// Whether each remote node is connected to a node that is online, and runs its resources.
+fn is_complete(status: &Status, count: u32) -> bool {
+    (1..=count).all(|number| {
+        let remote = format!("r{number}");
+        status.online.contains(&remote)
+            && status.started.get(&remote).is_some_and(|host| status.online.contains(host))
+            && resources_of(number).iter().all(|id| status.started.get(id) == Some(&remote))
+    })
 }
 
 /// When each resource was started on the remote nodes.
-fn starts(cluster: &Cluster, node: &str) -> anyhow::Result<BTreeMap<String, String>> {
-    let text = cluster.sh(node, "cibadmin --query -o status")?;
-    let doc = cib_xml::Doc::parse(&text).map_err(|error| anyhow::anyhow!("{error}"))?;
+fn starts(testbed: &Testbed, node: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let text = testbed.run(node, &["cibadmin", "--query", "--scope", "status"])?;
+    let doc = cib_xml::Doc::parse(&text)?;
     let attribute = |op: cib_xml::Node<'_>, name| op.attr(name).map(str::to_owned);
     let operations = doc.root().descendants().filter(|element| element.name() == "lrm_rsc_op");
     let starts = operations.filter_map(|op| {
@@ -142,22 +156,4 @@ fn starts(cluster: &Cluster, node: &str) -> anyhow::Result<BTreeMap<String, Stri
         is_ours.then(|| Some((key, attribute(op, "last-rc-change")?)))?
     });
     Ok(starts.collect())
-}
-
-/// The memory that a remote daemon does not share with others, on average.
-fn private_kib(cluster: &Cluster) -> anyhow::Result<f64> {
-    let (mut sum, mut count) = (0.0, 0.0);
-    for (pid, line) in cluster.processes(CLIENT)? {
-        if !line.starts_with("systole remote") {
-            continue;
-        }
-        let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
-        for kind in ["Private_Clean:", "Private_Dirty:"] {
-            let line = text.lines().find_map(|line| line.strip_prefix(kind));
-            let value = line.and_then(|rest| rest.split_whitespace().next()).context("a size")?;
-            sum += value.parse::<f64>()?;
-        }
-        count += 1.0;
-    }
-    Ok(sum / f64::max(count, 1.0))
 }

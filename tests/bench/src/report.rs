@@ -1,15 +1,19 @@
 //! The results, as a table and as JSON.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
+use crate::stack::Stack;
+
 /// A quantity that was measured several times.
-pub(crate) struct Figure {
-    /// Its name.
-    pub(crate) name: String,
-    /// `s` or `KiB`.
-    pub(crate) unit: &'static str,
+struct Figure {
+    stack: Stack,
+    name: String,
+    /// `s`, `KiB` or `MiB`; empty for a count.
+    unit: &'static str,
     /// One value for each run, in order.
-    pub(crate) values: Vec<f64>,
+    values: Vec<f64>,
 }
 
 impl Figure {
@@ -20,7 +24,7 @@ impl Figure {
     }
 
     /// The middle value, or the mean of the two in the middle.
-    pub(crate) fn median(&self) -> Option<f64> {
+    fn median(&self) -> Option<f64> {
         let values = self.sorted();
         let middle = values.len() / 2;
         match values.len() {
@@ -31,7 +35,11 @@ impl Figure {
     }
 
     fn shown(&self, value: f64) -> String {
-        if self.unit == "s" { format!("{value:.3}") } else { format!("{value:.0}") }
+        match self.unit {
+            "s" => format!("{value:.3}"),
+            "MiB" => format!("{value:.1}"),
+            _ => format!("{value:.0}"),
+        }
     }
 }
 
@@ -42,23 +50,36 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Adds a value to the figure of this name.
-    pub(crate) fn add(&mut self, name: &str, unit: &'static str, value: f64) {
-        match self.figures.iter_mut().find(|figure| figure.name == name) {
-            Some(figure) => figure.values.push(value),
-            None => {
-                self.figures.push(Figure { name: name.to_owned(), unit, values: vec![value] });
-            }
+    /// Adds a value to a stack's figure of this name. Figures of the same name stay together.
+    pub(crate) fn add(&mut self, stack: Stack, name: &str, unit: &'static str, value: f64) {
+        if let Some(figure) = self.figures.iter_mut().find(|f| f.stack == stack && f.name == name) {
+            figure.values.push(value);
+            return;
+        }
+        let other = self.figures.iter().rposition(|figure| figure.name == name);
+        let at = other.map_or(self.figures.len(), |at| at + 1);
+        self.figures.insert(at, Figure { stack, name: name.to_owned(), unit, values: vec![value] });
+    }
+
+    pub(crate) fn add_time(&mut self, stack: Stack, name: &str, time: Duration) {
+        self.add(stack, name, "s", time.as_secs_f64());
+    }
+
+    pub(crate) fn print(&self, as_json: bool) {
+        if as_json {
+            println!("{:#}", self.json());
+        } else {
+            print!("{}", self.table());
         }
     }
 
     /// Lines with median, lowest and highest value.
-    pub(crate) fn table(&self) -> String {
+    fn table(&self) -> String {
         let width = self.figures.iter().map(|figure| figure.name.chars().count()).max();
         let width = width.unwrap_or_default();
         let mut text = format!(
-            "{:width$}  {:>4}  {:>9}  {:>9}  {:>9}  {:>4}\n",
-            "", "unit", "median", "lowest", "highest", "runs"
+            "{:width$}  {:9}  {:>4}  {:>9}  {:>9}  {:>9}  {:>4}\n",
+            "", "stack", "unit", "median", "lowest", "highest", "runs"
         );
         for figure in &self.figures {
             let values = figure.sorted();
@@ -69,8 +90,9 @@ impl Report {
             };
             let [median, lowest, highest] = [median, *lowest, *highest].map(|v| figure.shown(v));
             text.push_str(&format!(
-                "{:width$}  {:>4}  {median:>9}  {lowest:>9}  {highest:>9}  {:>4}\n",
+                "{:width$}  {:9}  {:>4}  {median:>9}  {lowest:>9}  {highest:>9}  {:>4}\n",
                 figure.name,
+                figure.stack.name(),
                 figure.unit,
                 values.len()
             ));
@@ -78,8 +100,8 @@ impl Report {
         text
     }
 
-    /// The same with all values.
-    pub(crate) fn json(&self) -> Value {
+    /// The same with all values: Systole's in `figures`, Pacemaker's in `baseline`.
+    fn json(&self) -> Value {
         let figure = |figure: &Figure| {
             json!({
                 "name": figure.name,
@@ -88,28 +110,42 @@ impl Report {
                 "values": figure.values,
             })
         };
-        json!({ "figures": self.figures.iter().map(figure).collect::<Vec<_>>() })
+        let of = |stack| -> Vec<Value> {
+            self.figures.iter().filter(|figure| figure.stack == stack).map(figure).collect()
+        };
+        json!({ "figures": of(Stack::Systole), "baseline": of(Stack::Pacemaker) })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Report;
+    use super::{Report, Stack};
 
     #[test]
     fn medians_and_bounds() {
         let mut report = Report::default();
         for value in [3.0, 1.0, 2.0] {
-            report.add("odd", "s", value);
+            report.add(Stack::Systole, "odd", "s", value);
         }
         for value in [10.0, 40.0, 20.0, 30.0] {
-            report.add("even", "KiB", value);
+            report.add(Stack::Systole, "even", "KiB", value);
         }
         assert_eq!(report.figures[0].median(), Some(2.0));
         assert_eq!(report.figures[1].median(), Some(25.0));
         let words: Vec<String> =
             report.table().lines().nth(2).unwrap().split_whitespace().map(str::to_owned).collect();
-        assert_eq!(words, ["even", "KiB", "25", "10", "40", "4"]);
+        assert_eq!(words, ["even", "Systole", "KiB", "25", "10", "40", "4"]);
         assert_eq!(report.json()["figures"][0]["values"][1], 1.0);
+    }
+
+    #[test]
+    fn baseline_follows_its_figure() {
+        let mut report = Report::default();
+        report.add(Stack::Systole, "first", "s", 1.0);
+        report.add(Stack::Systole, "second", "s", 2.0);
+        report.add(Stack::Pacemaker, "first", "s", 3.0);
+        assert_eq!(report.figures[1].stack, Stack::Pacemaker);
+        assert_eq!(report.json()["baseline"][0]["median"], 3.0);
+        assert_eq!(report.json()["figures"][0]["median"], 1.0);
     }
 }

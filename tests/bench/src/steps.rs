@@ -1,6 +1,5 @@
 //! The steps of a failover, from the events of a surviving daemon.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,14 +7,12 @@ use crm_api::{Event, EventKind, Request, Response};
 use crm_ipc::Client;
 use tests_lab::Cluster;
 
+use crate::stack::Stack;
+use crate::testbed::Testbed;
+
 /// A connection from the machine to the daemon of a node.
 pub(crate) fn client_of(cluster: &Cluster, node: &str) -> anyhow::Result<Client> {
-    Ok(Client::connect_to(&run_dir_of(cluster, node)?.join("systole.sock"))?)
-}
-
-/// The folder with the socket of a node's daemon, as seen from the machine.
-pub(crate) fn run_dir_of(cluster: &Cluster, node: &str) -> anyhow::Result<PathBuf> {
-    Ok(cluster.root(node)?.join("run/systole"))
+    Ok(Client::connect_to(&cluster.root(node)?.join("run/systole/systole.sock"))?)
 }
 
 /// Receives events of a node's daemon from now on.
@@ -26,7 +23,12 @@ pub(crate) const STEPS: [&str; 4] =
     ["loss suspected", "new membership", "fence confirmed", "start done"];
 
 impl Events {
-    pub(crate) fn of(cluster: &Cluster, node: &str) -> anyhow::Result<Self> {
+    /// Subscribes to a node's events; Pacemaker has no such stream.
+    pub(crate) fn if_systole(testbed: &Testbed, node: &str) -> anyhow::Result<Option<Self>> {
+        (testbed.stack == Stack::Systole).then(|| Self::of(testbed, node)).transpose()
+    }
+
+    fn of(cluster: &Cluster, node: &str) -> anyhow::Result<Self> {
         let mut client = client_of(cluster, node)?;
         client.ask(&Request::Subscribe)?;
         let events = Arc::new(Mutex::new(Vec::new()));

@@ -1,0 +1,85 @@
+//! The figures of the README: start, failover, resource starts and memory of three nodes.
+//!
+//! Each run uses new hosts, and the stacks take turns. All timeouts have their defaults.
+
+use std::time::Instant;
+
+use tests_lab::{Bmc, Lab};
+
+use crate::failover::Failover;
+use crate::report::Report;
+use crate::stack::{Stack, Stacks};
+use crate::testbed::Testbed;
+use crate::{config, footprint};
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How often each figure is measured
+    #[arg(long, default_value_t = 3)]
+    runs: usize,
+    /// How many resources are started at once
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
+    resources: u16,
+    #[command(flatten)]
+    stacks: Stacks,
+    /// Print JSON with all values instead of a table
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+    let stacks = args.stacks.selected();
+    let mut report = Report::default();
+    for run in 1..=args.runs {
+        for stack in &stacks {
+            eprintln!("{}, run {run} of {}", stack.name(), args.runs);
+            measure(*stack, args.resources.into(), &mut report)?;
+        }
+    }
+    report.print(args.json);
+    Ok(())
+}
+
+fn measure(stack: Stack, resources: usize, report: &mut Report) -> anyhow::Result<()> {
+    let testbed = Testbed::boot(stack, Lab::cluster("headline", 3).bmc(Bmc::Embedded))?;
+    let began = Instant::now();
+    testbed.start_daemons()?;
+    let dc = testbed.wait_ready()?;
+    report.add_time(stack, "daemons started until cluster ready", began.elapsed());
+
+    // The loss of the DC would add an election, so on both stacks another node has the address.
+    let owner = testbed.another(&[&dc]);
+    testbed.configure(&config::fenced_vip(&testbed, "ocf:heartbeat:IPaddr2", owner)?)?;
+    let failover = Failover::watch(&testbed);
+    testbed.wait_idle()?;
+    add_memory(&testbed, "memory per node (PSS), VIP and fence devices", report)?;
+    let began = Instant::now();
+    testbed.power_off(&failover.owner)?;
+    let outage = failover.fenced(&testbed, began)?;
+    report.add_time(stack, "power cut until the VIP answers", outage.recovery);
+    testbed.rejoin(&failover.owner)?;
+    drop(failover);
+
+    let began = Instant::now();
+    testbed.configure(&config::dummies(config::DUMMY_AGENT, resources))?;
+    testbed.poll("all resources have started", || started_dummies(&testbed) == resources)?;
+    report.add_time(stack, &format!("{resources} resources started"), began.elapsed());
+    testbed.wait_idle()?;
+    add_memory(&testbed, &format!("memory per node (PSS), {resources} more resources"), report)
+}
+
+/// Counts the agent's state files, which puts no load on the daemons.
+fn started_dummies(testbed: &Testbed) -> usize {
+    let roots = testbed.nodes().iter().filter_map(|node| testbed.root(node).ok());
+    let directories = roots.filter_map(|root| root.join("run/resource-agents").read_dir().ok());
+    let files = directories.flatten().flatten();
+    files.filter(|file| file.file_name().to_string_lossy().starts_with("Dummy-")).count()
+}
+
+/// Adds the mean over the nodes, so that the DC's share is included.
+fn add_memory(testbed: &Testbed, name: &str, report: &mut Report) -> anyhow::Result<()> {
+    let pss = testbed.nodes().iter().map(|node| Ok(footprint::memory(testbed, node)?.pss));
+    let kib = pss.sum::<anyhow::Result<f64>>()? / testbed.nodes().len() as f64;
+    report.add(testbed.stack, name, "MiB", kib / 1024.0);
+    Ok(())
+}

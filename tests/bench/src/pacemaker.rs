@@ -1,0 +1,137 @@
+//! Debian's Pacemaker, made runnable from the packages that are unpacked for the tests.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use tests_lab::{LabBuilder, UNPACKED, systole};
+
+/// Debian's `fence_ipmilan` has this name on the hosts, where `fence_ipmilan` is Systole's agent.
+pub(crate) const DEBIAN_IPMI_AGENT: &str = "fence_debian_ipmilan";
+
+const COROSYNC: &str = "/usr/sbin/corosync";
+const PROGRAM_PACKAGES: [&str; 3] = ["pacemaker", "pacemaker-cli-utils", "pacemaker-remote"];
+const SCHEMA_PACKAGE: &str = "pacemaker-common";
+const LIBRARY_PACKAGES: [&str; 9] = [
+    "libcib27",
+    "libcrmcluster29",
+    "libcrmcommon34",
+    "libcrmservice28",
+    "liblrmd28",
+    "libpacemaker1",
+    "libpe-rules26",
+    "libpe-status28",
+    "libstonithd26",
+];
+
+/// Checks that Pacemaker's packages are unpacked.
+pub(crate) fn check_packages() -> anyhow::Result<()> {
+    for package in PROGRAM_PACKAGES.iter().chain(&LIBRARY_PACKAGES).chain(&[SCHEMA_PACKAGE]) {
+        let directory = Path::new(UNPACKED).join(package);
+        ensure!(
+            directory.is_dir(),
+            "{} is missing: 'cargo xtask test --full' unpacks it",
+            directory.display()
+        );
+    }
+    Ok(())
+}
+
+/// Checks that everything for a running cluster is there.
+pub(crate) fn check_daemons() -> anyhow::Result<()> {
+    ensure!(Path::new(COROSYNC).exists(), "Debian's package corosync is missing");
+    check_packages()
+}
+
+/// The path of Debian's `fence_ipmilan`.
+pub(crate) fn debian_ipmi_agent() -> PathBuf {
+    Path::new(UNPACKED).join("fence-agents/usr/sbin/fence_ipmilan")
+}
+
+/// A temporary directory with links to Pacemaker's programs and libraries.
+///
+/// All libraries are in one directory, because a long `LD_LIBRARY_PATH` would slow down the start
+/// of each of Pacemaker's tools.
+pub(crate) struct Installation {
+    directory: tempfile::TempDir,
+}
+
+impl Installation {
+    pub(crate) fn new() -> anyhow::Result<Self> {
+        check_packages()?;
+        let this = Self { directory: tempfile::Builder::new().prefix("pacemaker-").tempdir()? };
+        // Most daemons run as the user hacluster.
+        fs::set_permissions(this.directory.path(), fs::Permissions::from_mode(0o755))?;
+        link_all(&PROGRAM_PACKAGES, "usr/sbin", &this.programs())?;
+        let libraries = format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+        link_all(&LIBRARY_PACKAGES, &libraries, &this.libraries())?;
+        for agent in ["fence_systole_ipmi", "fence_systole_redfish"] {
+            symlink(systole(), this.program(agent))?;
+        }
+        symlink(debian_ipmi_agent(), this.program(DEBIAN_IPMI_AGENT))?;
+        Ok(this)
+    }
+
+    fn programs(&self) -> PathBuf {
+        self.directory.path().join("sbin")
+    }
+
+    fn libraries(&self) -> PathBuf {
+        self.directory.path().join("lib")
+    }
+
+    pub(crate) fn program(&self, name: &str) -> PathBuf {
+        self.programs().join(name)
+    }
+
+    /// The environment that the programs need.
+    pub(crate) fn env(&self) -> [(&'static str, OsString); 5] {
+        let schemas = format!("{UNPACKED}/{SCHEMA_PACKAGE}/usr/share/pacemaker");
+        let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.programs().display());
+        [
+            ("LD_LIBRARY_PATH", self.libraries().into()),
+            ("PCMK_schema_directory", schemas.into()),
+            // The hosts have no syslog.
+            ("PCMK_logfacility", "none".into()),
+            ("HA_SBIN_DIR", self.programs().into()),
+            ("PATH", path.into()),
+        ]
+    }
+
+    /// Replaces Systole's tools by Pacemaker's on the hosts of a lab.
+    pub(crate) fn add_to(&self, lab: LabBuilder) -> LabBuilder {
+        let lab = lab.persistent("/usr/lib/pacemaker");
+        self.env().into_iter().fold(lab, |lab, (name, value)| lab.env(name, value))
+    }
+
+    /// The script that a host runs after each boot. It puts daemons and agents at the paths that
+    /// are compiled into Pacemaker, and creates the directories that its package would create.
+    pub(crate) fn boot_script(&self) -> String {
+        let programs = self.programs();
+        let programs = programs.display();
+        format!(
+            "set -e
+            agents=/usr/lib/ocf/resource.d/pacemaker
+            mount --bind {UNPACKED}/pacemaker/usr/lib/pacemaker /usr/lib/pacemaker
+            mount -t overlay overlay -o lowerdir={UNPACKED}/pacemaker$agents:$agents $agents
+            mount -t overlay overlay -o lowerdir={programs}:/usr/sbin /usr/sbin
+            cd /var/lib/pacemaker
+            install -d -o hacluster -g haclient -m 750 cib pengine cores blackbox /var/log/pacemaker"
+        )
+    }
+}
+
+/// Creates the directory `to` with links to the files in `subdirectory` of each package.
+fn link_all(packages: &[&str], subdirectory: &str, to: &Path) -> anyhow::Result<()> {
+    fs::create_dir(to)?;
+    for package in packages {
+        let from = Path::new(UNPACKED).join(package).join(subdirectory);
+        for entry in fs::read_dir(&from).with_context(|| format!("read {}", from.display()))? {
+            let entry = entry?;
+            symlink(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
+}
