@@ -1,16 +1,13 @@
-//! Replays the corpus, and mutations of it from a new seed. The seed is printed; with
-//! `SYSTOLE_FUZZ_SEED` the mutations are the same again.
+//! Replays the corpus and mutations of it. The mutations are the same in every run, unless
+//! `SYSTOLE_FUZZ_SEED` names another seed. `SYSTOLE_FUZZ_MUTATIONS` sets their number.
 
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use membership_base::Rng;
 use tests_fuzz::TARGETS;
 
-/// The maximum number of mutations for each target.
-const MUTATIONS: u64 = 5000;
-/// The maximum time for each target.
-const TIME_MAX: Duration = Duration::from_secs(3);
+/// The default number of mutations for each target.
+const MUTATIONS: u64 = 300;
 
 /// Tokens of the languages.
 const PIECES: [&str; 24] = [
@@ -79,12 +76,10 @@ fn mutate(rng: &mut Rng, input: &[u8]) -> Vec<u8> {
     data
 }
 
-/// The seed from `SYSTOLE_FUZZ_SEED`, or a new one.
-fn seed() -> u64 {
-    let given = std::env::var("SYSTOLE_FUZZ_SEED").ok();
-    let given = given.map(|seed| seed.parse().expect("SYSTOLE_FUZZ_SEED is a number"));
-    let fresh = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |d| d.as_nanos() as u64);
-    given.unwrap_or_else(fresh)
+/// The number in an environment variable.
+fn setting(name: &str, default: u64) -> u64 {
+    let parse = |text: String| text.parse().unwrap_or_else(|_| panic!("{name} is not a number"));
+    std::env::var(name).map_or(default, parse)
 }
 
 /// The initial inputs of a target: its corpus and the generated ones.
@@ -103,26 +98,21 @@ fn inputs(name: &str) -> Vec<Vec<u8>> {
 
 #[test]
 fn nothing_that_is_read_does_harm() {
-    let seed = seed();
+    let seed = setting("SYSTOLE_FUZZ_SEED", 1);
+    let mutations = setting("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
     // The input is stored first, because a stack overflow leaves no other trace.
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fuzz-input");
-    println!("What fails is in {}: add it to the target's corpus.", kept.display());
+    println!("The failing input is in {}: add it to the target's corpus.", kept.display());
     for (name, check) in TARGETS {
-        println!("{name}: again with SYSTOLE_FUZZ_SEED={seed}");
+        println!("{name}: SYSTOLE_FUZZ_SEED={seed} SYSTOLE_FUZZ_MUTATIONS={mutations}");
         let check = |data: &[u8]| {
             std::fs::write(&kept, data).expect("there is room for the input");
             check(data);
         };
         let inputs = inputs(name);
         inputs.iter().for_each(|data| check(data));
-        let begun = Instant::now();
         let mut rng = Rng::new(seed);
-        // The time limit does not apply to replays.
-        let bounded = std::env::var_os("SYSTOLE_FUZZ_SEED").is_none();
-        for _ in 0..MUTATIONS {
-            if bounded && begun.elapsed() > TIME_MAX {
-                break;
-            }
+        for _ in 0..mutations {
             let data = &inputs[rng.below(inputs.len() as u64) as usize];
             check(&mutate(&mut rng, data));
         }

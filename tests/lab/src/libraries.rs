@@ -64,7 +64,7 @@ fn unpacked(package: &str, folder: &str) -> anyhow::Result<PathBuf> {
     let path = Path::new(UNPACKED).join(package).join(folder);
     ensure!(
         path.is_dir(),
-        "{} is missing: 'cargo xtask test' unpacks package {package} there",
+        "{} is missing: 'cargo xtask test --full' unpacks {package} there",
         path.display()
     );
     Ok(path)

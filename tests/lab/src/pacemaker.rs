@@ -43,7 +43,7 @@ impl LabBuilder {
             let folder = Path::new(UNPACKED).join(package);
             ensure!(
                 folder.is_dir(),
-                "{} is missing: 'cargo xtask test' unpacks package {package} there",
+                "{} is missing: 'cargo xtask test --full' unpacks {package} there",
                 folder.display()
             );
         }

@@ -84,7 +84,6 @@ fn told(cluster: &Cluster, node: &str) -> String {
     cluster.sh(node, "cat /run/alerts.log").unwrap()
 }
 
-/// As it takes two minutes: `cargo test … --test end-to-end -- --ignored alerts::`.
 #[test]
 fn an_agent_can_be_called_only_for_what_needs_a_person() {
     let cluster = Cluster::start("urgent", 1);

@@ -49,6 +49,7 @@ mod routed_ip;
 mod running;
 mod sbd;
 mod settings;
+mod smoke;
 mod storage;
 mod storm;
 mod systemd;

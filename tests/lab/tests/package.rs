@@ -25,12 +25,18 @@ fn pack(version: &str, to: &Path) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// The folder with the packages of versions 1.0 and 1.1. They are made once for all tests, as that takes long.
+/// The directory with the packages of versions 1.0 and 1.1. Packing takes long, so the processes of one nextest
+/// run share them.
 fn packages() -> &'static Path {
     static MADE: OnceLock<PathBuf> = OnceLock::new();
     MADE.get_or_init(|| {
         let to = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
-        // Those of an earlier run.
+        let lock = std::fs::File::create(to.with_extension("lock")).unwrap();
+        lock.lock().unwrap();
+        let (run, made_by) = (std::env::var("NEXTEST_RUN_ID").ok(), to.with_extension("run"));
+        if run.is_some() && std::fs::read_to_string(&made_by).ok() == run {
+            return to;
+        }
         let _ = std::fs::remove_dir_all(&to);
         std::thread::scope(|scope| {
             for version in ["1.0", "1.1"] {
@@ -38,6 +44,7 @@ fn packages() -> &'static Path {
                 scope.spawn(move || pack(version, to));
             }
         });
+        std::fs::write(made_by, run.unwrap_or_default()).unwrap();
         to
     })
 }

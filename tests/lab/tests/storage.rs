@@ -122,7 +122,6 @@ fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
     tells(&told, &returned);
 }
 
-/// As it takes a minute: `cargo test … --test end-to-end -- --ignored storage::`.
 #[test]
 fn fence_mpath_registers_all_paths_and_cuts_a_lost_node_off() {
     let script =

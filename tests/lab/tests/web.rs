@@ -234,17 +234,8 @@ fn status_changes(web: &Web) {
 }
 
 #[test]
-fn the_cluster_is_shown_changed_and_watched_over_http() {
+fn login_needs_the_password_and_membership_in_the_group() {
     let mut web = Web::start();
-    web.cluster.make_fence_devices();
-    web.cluster
-        .must("node1", "resource create plain ocf:systole:dummy meta resource-stickiness=100");
-    web.cluster.must("node1", "resource create murky ocf:systole:dummy fake=s3cret");
-    web.cluster.settle();
-    web.cluster.must("node1", "secret stash murky fake");
-    web.cluster.settle();
-
-    // Only members of the group with the right password get in.
     assert_eq!(web.ask("GET", "/api/v1/status", "").0, 401);
     let login = |user: &str, password: &str| {
         let login = json!({ "user": user, "password": password });
@@ -258,6 +249,19 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     let standby = json!({ "action": "standby" });
     let (status, said) = web.send("POST", "/api/v1/nodes/node3/actions", &standby, "");
     assert_eq!(status, 403, "another site may have sent this: {said}");
+}
+
+#[test]
+fn the_cluster_is_shown_changed_and_watched_over_http() {
+    let mut web = Web::start();
+    web.cluster.make_fence_devices();
+    web.cluster
+        .must("node1", "resource create plain ocf:systole:dummy meta resource-stickiness=100");
+    web.cluster.must("node1", "resource create murky ocf:systole:dummy fake=s3cret");
+    web.cluster.settle();
+    web.cluster.must("node1", "secret stash murky fake");
+    web.cluster.settle();
+
     let token = web.cluster.must("node1", "web token create ann --state-dir /run/web");
     web.who = format!("--header 'Authorization: Bearer {}'", token.trim());
 

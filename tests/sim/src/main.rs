@@ -4,13 +4,16 @@
 //! the events. Without `--nodes` each seed is run on 2, 3 and 5 nodes, and about one in three also on
 //! another number up to 9.
 //!
+//! `--list FILE` runs the seeds in a file, which has such arguments on each line. `--record FILE` appends
+//! a line for each run that fails.
+//!
 //! `--mutant NAME` enables a deliberate defect and runs until a checker detects it, at most 300
-//! times; `--mutants` does this for each defect. Both need a build with debug
-//! assertions.
+//! times; `--mutants` does this for each defect. Both need the feature `mutants`.
 
 #![forbid(unsafe_code)]
 
 use std::cell::RefCell;
+use std::io::Write;
 use std::panic::{UnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -44,9 +47,11 @@ struct Options {
     mutants: Vec<Mutant>,
     script: Option<NamedScript>,
     replay: Option<String>,
+    list: Option<String>,
+    record: Option<String>,
 }
 
-fn options() -> Result<Options, String> {
+fn options(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
     let fresh = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |d| d.as_secs() * 1000);
     let mut out = Options {
         nodes: Vec::new(),
@@ -57,8 +62,9 @@ fn options() -> Result<Options, String> {
         mutants: Vec::new(),
         script: None,
         replay: None,
+        list: None,
+        record: None,
     };
-    let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--trace" => {
@@ -90,13 +96,13 @@ fn options() -> Result<Options, String> {
             }
             "--mutant" => out.mutants.push(named(&value)?),
             "--replay" => out.replay = Some(value),
+            "--list" => out.list = Some(value),
+            "--record" => out.record = Some(value),
             _ => return Err(format!("unknown option: {arg}")),
         }
     }
     if !out.mutants.is_empty() && !mutant::BUILT_IN {
-        return Err(
-            "this build has no mutants: build it with debug assertions (--profile ci)".into()
-        );
+        return Err("this build has no mutants: build it with --features mutants".into());
     }
     Ok(out)
 }
@@ -160,6 +166,38 @@ struct Job {
     script: Option<NamedScript>,
 }
 
+impl Job {
+    /// The arguments that run this job alone.
+    fn arguments(&self) -> String {
+        let Scenario { nodes, seed, chaos_ms, .. } = self.scenario;
+        let script = self.script.map_or(String::new(), |(name, _)| format!(" --script {name}"));
+        format!("--nodes {nodes} --from {seed} --seeds 1 --chaos {}{script}", chaos_ms / 1000)
+    }
+}
+
+/// The jobs of a list of seeds.
+fn listed(text: &str) -> Result<Vec<Job>, String> {
+    let mut jobs = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let words: Vec<&str> = line.split('#').next().unwrap_or("").split_whitespace().collect();
+        if words.is_empty() {
+            continue;
+        }
+        if !words.contains(&"--from") {
+            return Err(format!("line {number}: without --from, the seeds differ in each run"));
+        }
+        let options = options(words.into_iter().map(str::to_owned));
+        jobs.extend(scenarios(&options.map_err(|error| format!("line {number}: {error}"))?));
+    }
+    if jobs.is_empty() { Err("it lists no seeds".into()) } else { Ok(jobs) }
+}
+
+/// Appends a job to a list of seeds.
+fn record(file: &str, job: &Job) -> std::io::Result<()> {
+    let mut list = std::fs::OpenOptions::new().append(true).create(true).open(file)?;
+    list.write_all(format!("{}\n", job.arguments()).as_bytes())
+}
+
 /// The runs for detecting a mutant: random ones, and for each seed a script.
 fn hunts(options: &Options) -> Vec<Job> {
     let sizes = if options.nodes.is_empty() { SIZES[0] } else { &options.nodes[..] };
@@ -194,19 +232,30 @@ fn scenarios(options: &Options) -> Vec<Job> {
 }
 
 fn main() -> ExitCode {
-    let options = match options() {
-        Ok(options) => options,
-        Err(error) => {
-            eprintln!("tests-sim: {error}");
-            return ExitCode::from(64);
-        }
-    };
+    run().unwrap_or_else(|error| {
+        eprintln!("tests-sim: {error}");
+        ExitCode::from(64)
+    })
+}
+
+fn run() -> Result<ExitCode, String> {
+    let options = options(std::env::args().skip(1))?;
     keep_panics();
     if let Some(file) = &options.replay {
-        return replay(file);
+        return Ok(replay(file));
     }
-    let good = if options.mutants.is_empty() { seeds(&options) } else { mutants(&options) };
-    if good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let good = if !options.mutants.is_empty() {
+        mutants(&options)
+    } else if let Some(file) = &options.list {
+        let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
+        let jobs = text.and_then(|text| listed(&text)).map_err(|e| format!("{file}: {e}"))?;
+        println!("seeds of {file}");
+        seeds(&jobs, options.record.as_deref())
+    } else {
+        println!("seeds {} to {}", options.from, options.from + options.seeds.saturating_sub(1));
+        seeds(&scenarios(&options), options.record.as_deref())
+    };
+    Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs a printed case again and prints the events.
@@ -239,14 +288,11 @@ fn shortened(scenario: &Scenario) -> Case {
     Case::of(&scenario).shrink(|case| contained(|| case.run()).violation.is_some())
 }
 
-/// Runs all seeds; returns whether all have passed.
-fn seeds(options: &Options) -> bool {
-    let jobs = scenarios(options);
-    let last = options.from + options.seeds.saturating_sub(1);
-    println!("seeds {} to {last}", options.from);
+/// Runs all jobs, and appends those that fail to `list`. Returns whether all have passed.
+fn seeds(jobs: &[Job], list: Option<&str>) -> bool {
     let (ran, failed) = (AtomicU64::new(0), AtomicU64::new(0));
     let totals: [AtomicU64; 5] = Default::default();
-    on_all_processors(&jobs, |_, job| {
+    on_all_processors(jobs, |_, job| {
         let report = run_with(None, job);
         ran.fetch_add(1, Ordering::Relaxed);
         for (total, count) in totals.iter().zip(report.counts) {
@@ -254,13 +300,17 @@ fn seeds(options: &Options) -> bool {
         }
         if let Some(violation) = report.violation {
             let nth = failed.fetch_add(1, Ordering::Relaxed);
-            let Scenario { nodes, seed, chaos_ms, .. } = job.scenario;
-            let script = job.script.map_or(String::new(), |(name, _)| format!(" --script {name}"));
+            let Scenario { nodes, seed, .. } = job.scenario;
             println!(
                 "failed: seed {seed} on {nodes} nodes: {violation}\n  replay: cargo run --profile ci -p \
-                 tests-sim -- --nodes {nodes} --from {seed} --seeds 1 --chaos {}{script} --trace",
-                chaos_ms / 1000
+                 tests-sim -- {} --trace",
+                job.arguments()
             );
+            match list.map(|file| (file, record(file, job))) {
+                Some((file, Ok(()))) => println!("  added to {file}"),
+                Some((file, Err(error))) => println!("  cannot add it to {file}: {error}"),
+                None => {}
+            }
             if nth < SHORTENED && job.script.is_none() {
                 println!("seed {seed} on {nodes} nodes, shortened:\n{}", shortened(&job.scenario));
             }
@@ -327,6 +377,22 @@ fn hunt(mutant: Mutant, jobs: &[Job]) -> Option<Found> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_recorded_job_is_read_back_as_the_same_job() {
+        let script = SCRIPTS[0].0;
+        let text = format!("# a comment\n\n--nodes 4,5 --from 7 --seeds 1 --script {script} # why");
+        let arguments = |jobs: Vec<Job>| jobs.iter().map(Job::arguments).collect::<Vec<_>>();
+        let lines = arguments(listed(&text).unwrap());
+        assert_eq!(lines[1], format!("--nodes 5 --from 7 --seeds 1 --chaos 40 --script {script}"));
+        assert_eq!(arguments(listed(&lines.join("\n")).unwrap()), lines);
+    }
+
+    #[test]
+    fn a_list_without_fixed_seeds_is_refused() {
+        assert!(listed("--from 1\n--seeds 3").err().unwrap().starts_with("line 2: without --from"));
+        assert!(listed("# nothing").is_err());
+    }
 
     #[test]
     fn a_panic_is_a_violation_with_its_text_and_place() {

@@ -1,4 +1,4 @@
-//! Conformance suites of an independent implementation, if they are available in the folder
+//! Conformance suites of an independent implementation, from the directory
 //! `shared/conformance` beside the repository, with a ratchet: cases that have passed once must
 //! keep passing. Cases that are not run, because what they ask for has no meaning here, are listed
 //! with the reason in `daemons-omitted.txt`.
@@ -8,16 +8,15 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use crate::in_background;
-use crate::results::Count;
+use crate::{PROFILE, built, root};
 
-/// The suites' names, each with a list in `tests/conformance`.
-const NAMES: [&str; 4] = ["scheduler", "cli", "upgrade", DAEMONS];
+/// The suites that run tools on files. Each suite has a list in `tests/conformance`.
+pub(crate) const OFFLINE: [&str; 3] = ["scheduler", "cli", "upgrade"];
 /// The suite that only has data: `tests-daemons` runs its cases, as root.
-const DAEMONS: &str = "daemons";
+pub(crate) const DAEMONS: &str = "daemons";
 
 /// One suite.
 pub(crate) struct Suite {
@@ -25,24 +24,33 @@ pub(crate) struct Suite {
     folder: PathBuf,
 }
 
-/// The suites. A missing one is an error, or skipped if `optional`.
-pub(crate) fn suites(root: &Path, optional: bool) -> anyhow::Result<Vec<Suite>> {
-    let base = root.join("../shared/conformance");
-    let all = NAMES.map(|name| Suite { name, folder: base.join(name) });
-    let runs = |suite: &Suite| suite.file().exists() && !(optional && suite.name == DAEMONS);
-    let (there, missing): (Vec<Suite>, Vec<Suite>) = all.into_iter().partition(runs);
-    for suite in &missing {
-        if !optional {
-            bail!(
-                "conformance suite {}: there is no {}. Put the suites there, or run 'cargo xtask \
-                 quick', which does not need them",
-                suite.name,
-                suite.file().display()
-            );
-        }
-        println!("\n== conformance {}: not available, or needs root: left out", suite.name);
+/// The suites with these names, or the reason why they cannot run.
+pub(crate) fn suites(root: &Path, names: &[&'static str]) -> Result<Vec<Suite>, String> {
+    let base = root.parent().unwrap_or(root).join("shared/conformance");
+    let all: Vec<Suite> =
+        names.iter().map(|name| Suite { name, folder: base.join(name) }).collect();
+    match all.iter().find(|suite| !suite.file().exists()) {
+        Some(suite) => Err(format!(
+            "the conformance suites are not beside the repository (there is no {})",
+            suite.file().display()
+        )),
+        None => Ok(all),
     }
-    Ok(there)
+}
+
+/// Runs the suites side by side with this `systole`. An error if a listed case does not pass.
+pub(crate) fn check(suites: &[Suite], systole: &Path) -> anyhow::Result<()> {
+    let results = std::thread::scope(|scope| {
+        let start = |suite| scope.spawn(move || Suite::failures(suite, &root(), systole));
+        let running: Vec<_> = suites.iter().map(start).collect();
+        running.into_iter().map(|thread| thread.join()).collect::<Vec<_>>()
+    });
+    let mut failed = Vec::new();
+    for result in results {
+        failed.extend(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+    }
+    ensure!(failed.is_empty(), "these cases no longer pass: {}", failed.join(", "));
+    Ok(())
 }
 
 /// The cases of a list. Its first line has their number, so that a lost line is noticed.
@@ -83,30 +91,22 @@ impl Suite {
     }
 
     /// Names of the cases that pass.
-    fn run(&self, root: &Path, target: &Path) -> anyhow::Result<BTreeSet<String>> {
-        let out = target.join(format!("conformance-{}.json", self.name));
-        let systole = target.join("systole");
+    fn run(&self, root: &Path, systole: &Path) -> anyhow::Result<BTreeSet<String>> {
+        let out = systole.with_file_name(format!("conformance-{}.json", self.name));
         if self.name == DAEMONS {
-            // Its cases have time limits.
-            let mut command = Command::new(target.join("tests-daemons"));
+            let mut command = Command::new(built(PROFILE).join("tests-daemons"));
             command.arg("--cases").arg(self.file()).arg("--systole").arg(systole);
             command.arg("--omit").arg(root.join("tests/conformance/daemons-omitted.txt"));
             return results(command, &out);
         }
-        let mut command = in_background(Path::new("python3"));
+        let tools = systole.with_file_name("conformance-bin");
+        links(&tools, systole)?;
+        let mut command = Command::new("python3");
         command.arg(self.folder.join("run.py"));
         match self.name {
-            "scheduler" => {
-                let link = target.join("conformance-bin");
-                links(&link, &systole)?;
-                command.arg(link.join("crm_simulate")).arg("--failures-only");
-            }
-            _ => {
-                let link = target.join("conformance-bin");
-                links(&link, &systole)?;
-                command.arg("--bindir").arg(link);
-            }
-        }
+            "scheduler" => command.arg(tools.join("crm_simulate")).arg("--failures-only"),
+            _ => command.arg("--bindir").arg(tools),
+        };
         if self.name == "cli" {
             command.args(["--logs", "message", "--without", "prose", "--check-streams"]);
         }
@@ -114,23 +114,23 @@ impl Suite {
         results(command, &out)
     }
 
-    /// Runs the suite. Cases on the list that do not pass are failures.
-    pub(crate) fn check(&self, root: &Path, target: &Path) -> anyhow::Result<Count> {
+    /// Runs the suite, and returns the cases on the list that do not pass.
+    fn failures(&self, root: &Path, systole: &Path) -> anyhow::Result<Vec<String>> {
         let listed = self.listed(root)?;
-        let passing = self.run(root, target)?;
-        let name = |case: &String| format!("conformance {}: {case}", self.name);
+        let passing = self.run(root, systole)?;
+        let name = |case: &String| format!("{}: {case}", self.name);
         let failed: Vec<String> = listed.difference(&passing).map(name).collect();
         let new = passing.difference(&listed).count();
         let hint = if new > 0 { " (more than before: run 'cargo xtask ratchet')" } else { "" };
-        println!("\n== conformance {}: {} cases pass{hint}", self.name, passing.len());
-        Ok(Count { passed: (listed.len() - failed.len()) as u64, not_run: 0, failed })
+        println!("{}: {} passed, {} failed{hint}", self.name, passing.len(), failed.len());
+        Ok(failed)
     }
 
     /// Adds newly passing cases to the list; none is removed.
-    pub(crate) fn update(&self, root: &Path, target: &Path) -> anyhow::Result<()> {
+    pub(crate) fn update(&self, root: &Path, systole: &Path) -> anyhow::Result<()> {
         let path = self.list(root);
         let old = self.listed(root)?;
-        let mut all = self.run(root, target)?;
+        let mut all = self.run(root, systole)?;
         let lost: Vec<String> = old.difference(&all).cloned().collect();
         if !lost.is_empty() {
             bail!("{}: these passed before and fail now: {}", self.name, lost.join(", "));
@@ -203,7 +203,7 @@ fn links(folder: &Path, systole: &Path) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    /// A repository, its suites beside it and a target folder. The binary lists no tools.
+    /// A repository, its suites beside it, and a binary that lists no tools.
     fn suite(runner: &str, list: &str) -> (tempfile::TempDir, Suite, PathBuf, PathBuf) {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("repository");
@@ -215,7 +215,7 @@ mod tests {
         symlink("/bin/true", target.join("systole")).unwrap();
         std::fs::write(suite.folder.join("run.py"), runner).unwrap();
         std::fs::write(suite.list(&root), list).unwrap();
-        (folder, suite, root, target)
+        (folder, suite, root, target.join("systole"))
     }
 
     const ONE_PASSES: &str = r#"
@@ -227,7 +227,7 @@ sys.exit(1)
     #[test]
     fn every_list_has_as_many_cases_as_its_first_line_says() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        for name in NAMES {
+        for name in OFFLINE.into_iter().chain([DAEMONS]) {
             let suite = Suite { name, folder: PathBuf::new() };
             assert!(!suite.listed(&root).unwrap().is_empty(), "{name}");
         }
@@ -249,26 +249,25 @@ sys.exit(1)
     }
 
     #[test]
-    fn suites_that_are_not_at_hand_fail_the_whole_test_only() {
+    fn missing_suites_are_reported_with_their_path() {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("repository");
-        assert!(suites(&root, true).unwrap().is_empty());
-        assert!(suites(&root, false).is_err());
+        let reason = suites(&root, &OFFLINE).err().unwrap();
+        assert!(reason.contains("shared/conformance/scheduler/run.py"), "{reason}");
     }
 
     #[test]
     fn what_is_listed_and_does_not_pass_fails() {
-        let (_folder, suite, root, target) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
-        let count = suite.check(&root, &target).unwrap();
-        assert_eq!((count.passed, count.failed.len()), (1, 1));
-        assert!(suite.update(&root, &target).is_err(), "what is lost stays on the list");
+        let (_folder, suite, root, systole) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
+        assert_eq!(suite.failures(&root, &systole).unwrap(), ["upgrade: b"]);
+        assert!(suite.update(&root, &systole).is_err(), "what is lost stays on the list");
     }
 
     #[test]
     fn a_runner_that_crashes_does_not_pass_on_an_old_result() {
-        let (_folder, suite, root, target) = suite(ONE_PASSES, "# 1 cases\na\n");
-        assert!(suite.check(&root, &target).unwrap().failed.is_empty());
+        let (_folder, suite, root, systole) = suite(ONE_PASSES, "# 1 cases\na\n");
+        assert!(suite.failures(&root, &systole).unwrap().is_empty());
         std::fs::write(suite.folder.join("run.py"), "raise SystemExit(2)").unwrap();
-        assert!(suite.check(&root, &target).is_err());
+        assert!(suite.failures(&root, &systole).is_err());
     }
 }

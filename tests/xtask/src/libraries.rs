@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{cargo, must, quiet, root};
+use crate::{RELEASE, built, cargo, quiet, root, run};
 
 /// A shared object as in Corosync 3.1.
 struct Library {
@@ -194,12 +194,9 @@ pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
         }
     }
     if profile.is_none() {
-        let words = ["build", "--profile", "dist", "--locked", "-p", "membership-libraries"];
-        must("build", &mut cargo(&words))?;
+        run(&mut cargo(&["build", "--release", "--locked", "-p", "membership-libraries"]))?;
     }
-    let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    let built = target.unwrap_or_else(|| root().join("target"));
-    link(&built.join(profile.as_deref().unwrap_or("dist")), &to)?;
+    link(&built(profile.as_deref().unwrap_or(RELEASE)), &to)?;
     println!("{}", to.display());
     Ok(())
 }
@@ -303,5 +300,20 @@ mod tests {
         let mut listed: Vec<&str> = LIBRARIES.iter().flat_map(Library::functions).collect();
         listed.sort_unstable();
         assert_eq!(defined, listed);
+    }
+
+    #[test]
+    fn library_surface_is_compatible() {
+        let mut surface = tests_surface::Surface::default();
+        for library in &LIBRARIES {
+            let soname = format!("lib{}.so.{}", library.name, library.number);
+            for function in library.versioned {
+                surface.add(&format!("{soname} {function}"), library.version);
+            }
+            for function in library.others {
+                surface.add(&format!("{soname} {function}"), "unversioned");
+            }
+        }
+        tests_surface::check("libraries", &surface);
     }
 }

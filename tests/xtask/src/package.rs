@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{cargo, libraries, must, output, quiet, root};
+use crate::{RELEASE, built, cargo, libraries, output, quiet, root, run};
 
 /// Who is responsible for the packages, unless `DEBFULLNAME` and `DEBEMAIL` say otherwise.
 const MAINTAINER: (&str, &str) = ("Systole developers", "systole@example.org");
@@ -140,7 +140,7 @@ const LINKS: [(&str, &str); 2] = [
 struct Options {
     deb: bool,
     rpm: bool,
-    /// An existing build with this profile is packed, instead of a new one with `dist`.
+    /// An existing build with this profile is packed, instead of a new release build.
     profile: Option<String>,
     /// Pack quickly rather than small.
     is_for_tests: bool,
@@ -173,32 +173,24 @@ impl Options {
                 _ => bail!(USAGE),
             }
         }
-        options.is_for_tests = options.profile.as_ref().is_some_and(|name| name != "dist");
+        options.is_for_tests = options.profile.as_ref().is_some_and(|name| name != RELEASE);
         Ok(options)
     }
+}
+
+/// Builds what the packages contain, and this program, with which tests make packages and libraries.
+pub(crate) fn build() -> anyhow::Result<()> {
+    let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
+    run(build.args(["-p", "membership-libraries", "-p", "web-server", "-p", "tests-xtask"]))
 }
 
 /// Makes the packages.
 pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     let mut options = Options::read(words)?;
     if options.profile.is_none() {
-        let words = [
-            "build",
-            "--profile",
-            "dist",
-            "--locked",
-            "-p",
-            "cli-systole",
-            "-p",
-            "membership-libraries",
-            "-p",
-            "web-server",
-        ];
-        must("build", &mut cargo(&words))?;
+        build()?;
     }
-    let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    let built = target.unwrap_or_else(|| root().join("target"));
-    let built = built.join(options.profile.as_deref().unwrap_or("dist"));
+    let built = built(options.profile.as_deref().unwrap_or(RELEASE));
     fs::create_dir_all(&options.to)?;
     options.to = fs::canonicalize(&options.to)?;
     // Several runs at a time, as of tests, do not disturb each other.

@@ -5,30 +5,58 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
-/// A package, and a file that exists if it is installed.
-const NEEDED: &[(&str, &str)] = &[
+/// The packages for some tests.
+pub(crate) struct Packages {
+    /// Each with a file that exists if it is installed.
+    installed: &'static [(&'static str, &'static str)],
+    unpacked: &'static [&'static str],
+    fetched: &'static [(&'static str, &'static str)],
+}
+
+/// The packages for the gate.
+pub(crate) const GATE: Packages = Packages { installed: FOR_GATE, unpacked: &[], fetched: &[] };
+/// The additional ones for `--full`.
+pub(crate) const FULL: Packages =
+    Packages { installed: FOR_FULL, unpacked: UNPACKED, fetched: FETCHED };
+
+const FOR_GATE: &[(&str, &str)] = &[
+    ("busybox-static", "/usr/bin/busybox"),
+    // It creates the user `hacluster`.
+    ("cluster-glue", "/usr/sbin/stonith"),
+    ("conmon", "/usr/bin/conmon"),
+    ("curl", "/usr/bin/curl"),
+    ("ipmitool", "/usr/bin/ipmitool"),
+    ("iproute2", "/usr/bin/ip"),
+    ("netavark", "/usr/lib/podman/netavark"),
+    ("nftables", "/usr/sbin/nft"),
+    ("openipmi", "/usr/bin/ipmi_sim"),
+    ("openssl", "/usr/bin/openssl"),
+    ("podman", "/usr/bin/podman"),
+    ("procps", "/usr/bin/ps"),
+    ("python3", "/usr/bin/python3"),
+    ("runc", "/usr/sbin/runc"),
+    ("shellcheck", "/usr/bin/shellcheck"),
+];
+
+const FOR_FULL: &[(&str, &str)] = &[
     ("apache2-bin", "/usr/sbin/apache2"),
     ("bind9", "/usr/sbin/named"),
     ("bind9-host", "/usr/bin/host"),
     ("bird2", "/usr/sbin/bird"),
-    ("busybox-static", "/usr/bin/busybox"),
     ("chromium", "/usr/bin/chromium"),
     ("chromium-driver", "/usr/bin/chromedriver"),
-    ("conmon", "/usr/bin/conmon"),
     ("corosync", "/usr/sbin/corosync"),
     ("corosync-notifyd", "/usr/sbin/corosync-notifyd"),
     ("corosync-qdevice", "/usr/sbin/corosync-qdevice"),
     ("corosync-qnetd", "/usr/bin/corosync-qnetd"),
-    ("curl", "/usr/bin/curl"),
     ("dbus", "/usr/bin/dbus-daemon"),
     ("dmsetup", "/usr/sbin/dmsetup"),
     ("docker.io", "/usr/sbin/dockerd"),
     ("dpkg-dev", "/usr/bin/dpkg-shlibdeps"),
+    ("fish", "/usr/bin/fish"),
     ("freeipmi-tools", "/usr/sbin/ipmipower"),
     ("gawk", "/usr/bin/gawk"),
     ("groff-base", "/usr/bin/groff"),
-    ("ipmitool", "/usr/bin/ipmitool"),
-    ("iproute2", "/usr/bin/ip"),
     ("iptables", "/usr/sbin/iptables"),
     ("iputils-ping", "/usr/bin/ping"),
     ("kmod", "/usr/sbin/modprobe"),
@@ -38,19 +66,14 @@ const NEEDED: &[(&str, &str)] = &[
     ("libvirt-clients", "/usr/bin/virsh"),
     ("libvirt-daemon", "/usr/sbin/libvirtd"),
     ("libxml2-utils", "/usr/bin/xmllint"),
+    ("lintian", "/usr/bin/lintian"),
     ("mariadb-server", "/usr/sbin/mariadbd"),
     ("mmdebstrap", "/usr/bin/mmdebstrap"),
-    ("netavark", "/usr/lib/podman/netavark"),
-    ("nftables", "/usr/sbin/nft"),
     ("nginx-light", "/usr/sbin/nginx"),
-    ("openipmi", "/usr/bin/ipmi_sim"),
     ("pacemaker-resource-agents", "/usr/lib/ocf/resource.d/pacemaker/ping"),
-    ("podman", "/usr/bin/podman"),
     ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
-    ("procps", "/usr/bin/ps"),
     ("psmisc", "/usr/bin/killall"),
     ("puma", "/usr/bin/puma"),
-    ("python3", "/usr/bin/python3"),
     ("python3-dacite", "/usr/lib/python3/dist-packages/dacite"),
     ("python3-dateutil", "/usr/lib/python3/dist-packages/dateutil"),
     ("python3-lxml", "/usr/lib/python3/dist-packages/lxml"),
@@ -75,7 +98,6 @@ const NEEDED: &[(&str, &str)] = &[
     ("ruby-childprocess", "/usr/share/doc/ruby-childprocess"),
     ("ruby-ethon", "/usr/share/doc/ruby-ethon"),
     ("ruby-sinatra", "/usr/share/doc/ruby-sinatra"),
-    ("runc", "/usr/sbin/runc"),
     ("sg3-utils", "/usr/bin/sg_persist"),
     ("slapd", "/usr/sbin/slapd"),
     ("systemd", "/lib/systemd/systemd"),
@@ -84,6 +106,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("vsftpd", "/usr/sbin/vsftpd"),
     ("wget", "/usr/bin/wget"),
     ("xinetd", "/usr/sbin/xinetd"),
+    ("zsh", "/usr/bin/zsh"),
 ];
 
 /// Packages that are only unpacked, because they depend on Pacemaker's tools or on much that no test
@@ -156,62 +179,33 @@ const FETCHED: &[(&str, &str)] =
 /// Where they are unpacked, each in a folder with its name, for the lab.
 const UNPACKED_IN: &str = "/var/cache/systole-tests";
 
-/// What is not installed yet.
-pub(crate) struct Missing {
-    packages: Vec<&'static str>,
-    unpacked: Vec<&'static str>,
-    fetched: Vec<(&'static str, &'static str)>,
-}
-
-/// The packages that are missing. An error if they, or the tests' hosts, need root and this is not.
-pub(crate) fn missing() -> anyhow::Result<Missing> {
-    let packages: Vec<&str> =
-        NEEDED.iter().filter(|(_, file)| !Path::new(file).exists()).map(|(p, _)| *p).collect();
-    if !is_root() {
-        bail!(
-            "the end-to-end tests make hosts and need root. Run this as root, or \
-             'cargo xtask quick' for what does not.{}",
-            if packages.is_empty() {
-                String::new()
-            } else {
-                format!(" Packages that would be installed: {}", packages.join(", "))
-            }
-        );
+/// Why the tests that need root and packages cannot run here, if so.
+pub(crate) fn can_install() -> Result<(), String> {
+    use std::os::unix::fs::MetadataExt;
+    if !std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
+        return Err("needs root, to install packages and to create hosts".to_owned());
     }
-    let exists = |package: &str| Path::new(UNPACKED_IN).join(package).exists();
-    let unpacked = UNPACKED.iter().filter(|package| !exists(package)).copied().collect();
-    let fetched = FETCHED.iter().filter(|(package, _)| !exists(package)).copied().collect();
-    Ok(Missing { packages, unpacked, fetched })
+    if !Path::new("/usr/bin/apt-get").exists() {
+        return Err("needs Debian, to install packages with apt-get".to_owned());
+    }
+    Ok(())
 }
 
-impl Missing {
-    /// Upgrades what builds programs, if anything is to be installed: nothing can be linked in the middle of
-    /// that, and [`Missing::install`] might do it otherwise.
-    pub(crate) fn prepare(&self) -> anyhow::Result<()> {
-        if self.is_nothing() {
-            println!("All packages that the tests need are installed.");
-            return Ok(());
-        }
+/// Installs the packages that are missing, after naming them.
+pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
+    let absent = packages.installed.iter().filter(|(_, file)| !Path::new(file).exists());
+    let absent: Vec<&str> = absent.map(|(package, _)| *package).collect();
+    let is_new = |package: &str| !Path::new(UNPACKED_IN).join(package).exists();
+    let unpacked: Vec<&str> = packages.unpacked.iter().copied().filter(|p| is_new(p)).collect();
+    if !absent.is_empty() || !unpacked.is_empty() {
         apt(&["update", "-q"])?;
-        apt(&["install", "-q", "-y", "--only-upgrade", "binutils", "gcc", "libc6-dev"])
     }
-
-    fn is_nothing(&self) -> bool {
-        self.packages.is_empty() && self.unpacked.is_empty() && self.fetched.is_empty()
+    if !absent.is_empty() {
+        println!("Installing with apt-get: {}", absent.join(", "));
+        apt(&[&["install", "-q", "-y", "--no-install-recommends"], &absent[..]].concat())?;
     }
-
-    /// Installs them, after naming them. Other programs can be built meanwhile.
-    pub(crate) fn install(self) -> anyhow::Result<()> {
-        let Missing { packages, unpacked, fetched } = self;
-        if !packages.is_empty() {
-            println!("Installing with apt-get: {}", packages.join(", "));
-            let mut words = vec!["install", "-q", "-y", "--no-install-recommends"];
-            words.extend(&packages);
-            apt(&words)?;
-        }
-        unpacked.into_iter().try_for_each(unpack)?;
-        fetched.into_iter().try_for_each(fetch)
-    }
+    unpacked.into_iter().try_for_each(unpack)?;
+    packages.fetched.iter().copied().filter(|(package, _)| is_new(package)).try_for_each(fetch)
 }
 
 /// Installs a package of PyPI in its own folder.
@@ -250,10 +244,6 @@ fn unpack(package: &str) -> anyhow::Result<()> {
         bail!("unpacking {package} in {UNPACKED_IN} failed");
     }
     Ok(())
-}
-
-pub(crate) fn is_root() -> bool {
-    std::fs::metadata("/proc/self").is_ok_and(|m| std::os::unix::fs::MetadataExt::uid(&m) == 0)
 }
 
 fn apt(words: &[&str]) -> anyhow::Result<()> {

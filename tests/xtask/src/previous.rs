@@ -1,71 +1,53 @@
 //! `cargo xtask previous`: builds an earlier version, and upgrades a cluster of it to this one.
 
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::Context;
 
-use crate::results::counted;
-use crate::{PROFILE, cargo, must, output, packages, quiet, root, target};
+use crate::nextest::{self, END_TO_END, Ignored};
+use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, quiet, run, target};
 
-const USAGE: &str = "usage: cargo xtask previous [COMMIT]";
+/// The commit of release 0.1.0.
+pub(crate) const LAST_RELEASE: &str = "a314db98";
 /// The test that does it, in `tests/lab`.
-const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgraded_node_by_node";
+pub(crate) const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgraded_node_by_node";
 
-/// Does so with the version that is named, or else with the newest tag.
-pub(crate) fn upgrade(words: &[String]) -> anyhow::Result<()> {
-    let name = match words {
-        [] => newest_tag()?,
-        [name] if !name.starts_with('-') => name.clone(),
-        _ => bail!(USAGE),
-    };
-    ensure!(packages::is_root(), "the nodes are hosts that this makes, which needs root");
-    let found = output(git().args(["rev-parse", "--verify", &format!("{name}^{{commit}}")]));
-    let commit = found.with_context(|| format!("there is no commit {name}"))?;
+/// Upgrades a cluster of this commit to the release build.
+pub(crate) fn upgrade_from(name: &str) -> anyhow::Result<()> {
+    let earlier = build(name)?;
+    let filter = format!("{END_TO_END} & test(={TEST})");
+    let mut test = nextest::tests("full", &filter, Ignored::Also, &built(RELEASE));
+    run(test.env("SYSTOLE_PREVIOUS", earlier)).with_context(|| {
+        format!(
+            "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did \
+             not understand each other, a message has changed that {name} sends: see 'Change a \
+             message' in CONTRIBUTING.md"
+        )
+    })
+}
 
-    let folder = target().with_file_name("previous");
-    let (source, built) = (folder.join("source"), folder.join("target"));
+/// Builds the `systole` of a commit and returns its path.
+fn build(name: &str) -> anyhow::Result<PathBuf> {
+    let mut find = in_repository("git");
+    let commit = output(find.args(["rev-parse", "--verify", &format!("{name}^{{commit}}")]));
+    let commit = commit.with_context(|| {
+        format!("there is no commit {name}; a shallow clone needs 'git fetch --unshallow'")
+    })?;
+    let (source, results) = (target().join("previous/source"), target().join("previous/target"));
     check_out(commit.trim(), &source)?;
-    let words = ["build", "--profile", PROFILE, "--locked", "-p", "cli-systole"];
-    let mut build = cargo(&words);
-    build.current_dir(&source).env("CARGO_TARGET_DIR", &built);
-    must(&format!("build of {name}"), &mut build)?;
-    must("build", cargo(&words).args(["-p", "tests-features"]))?;
-
-    let words =
-        ["test", "--profile", PROFILE, "--locked", "-p", "tests-lab", "-p", "tests-features"];
-    let mut test = cargo(&words);
-    test.args(["--test", "end-to-end", "--", "--ignored", "--exact", "--show-output", TEST]);
-    test.env("SYSTOLE_E2E", "1").env("SYSTOLE_BIN", target().join("systole"));
-    test.env("SYSTOLE_PREVIOUS", built.join(PROFILE).join("systole"));
-    let count = counted(&format!("upgrade from {name}"), &mut test)?;
-    ensure!(
-        count.passed == 1 && count.failed.is_empty(),
-        "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did not \
-         understand each other, a message has changed that {name} sends: see 'Change a message' in \
-         CONTRIBUTING.md"
-    );
-    Ok(())
+    let mut build = cargo(&["build", "--profile", PROFILE, "--locked", "-p", "cli-systole"]);
+    run(build.current_dir(&source).env("CARGO_TARGET_DIR", &results))?;
+    Ok(results.join(PROFILE).join("systole"))
 }
 
-fn git() -> Command {
-    let mut git = Command::new("git");
-    git.current_dir(root());
-    git
-}
-
-fn newest_tag() -> anyhow::Result<String> {
-    let tags = output(git().args(["tag", "--sort=-creatordate"]))?;
-    let newest = tags.lines().next().map(str::to_owned);
-    newest.context("there is no tag, so name the earlier version: cargo xtask previous COMMIT")
-}
-
-/// Puts the files of a commit into a folder, which is kept for the next time.
+/// Checks a commit out in a directory, which is kept for the next time.
 fn check_out(commit: &str, to: &Path) -> anyhow::Result<()> {
+    let mut git = in_repository("git");
     if to.exists() {
-        let words = ["checkout", "--quiet", "--force", "--detach", commit];
-        return quiet(git().current_dir(to).args(words));
+        return quiet(
+            git.current_dir(to).args(["checkout", "--quiet", "--force", "--detach", commit]),
+        );
     }
-    // Git may know the folder from before somebody deleted it.
-    quiet(git().args(["worktree", "add", "--quiet", "--force", "--detach"]).arg(to).arg(commit))
+    // Git may still list the directory if it was deleted.
+    quiet(git.args(["worktree", "add", "--quiet", "--force", "--detach"]).arg(to).arg(commit))
 }

@@ -235,28 +235,15 @@ fn tests_features_has_the_external_dependencies_of_all_crates() {
     assert_eq!(all.difference(&features).collect::<Vec<_>>(), [""; 0], "add it to tests/features");
 }
 
-/// That of the workspace.
-fn manifest() -> String {
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.toml");
-    std::fs::read_to_string(manifest).expect("the workspace's manifest")
-}
-
+/// A crate that enabled the feature would put the mutants into every build of the whole workspace.
 #[test]
-fn released_builds_have_no_mutants() {
-    let manifest = manifest();
-    assert!(manifest.contains("[profile.dist]\ninherits = \"release\""));
-    let are_enabled = manifest.contains("debug-assertions = true");
-    assert!(!are_enabled, "they would enable `membership_base::mutant`");
-}
-
-#[test]
-fn crates_that_are_tested_without_debug_assertions_have_none() {
-    let manifest = manifest();
-    for name in manifest.lines().filter_map(|line| line.strip_suffix(".debug-assertions = false")) {
-        assert!(!UNSAFE.contains(&name), "{name} has unsafe code, which they check");
-        for file in sources(name) {
-            let text = std::fs::read_to_string(&file).expect("sources are text");
-            assert!(!text.contains("debug_assert"), "{}: it is never checked", file.display());
+fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
+    for package in packages() {
+        let name = package["name"].as_str().expect("a name");
+        assert!(!package["dependencies"].to_string().contains("mutants"), "{name}");
+        for (feature, enables) in package["features"].as_object().expect("a table") {
+            let is_the_switch = name == "tests-sim" && feature == "mutants";
+            assert_eq!(enables.to_string().contains("mutants"), is_the_switch, "{name}/{feature}");
         }
     }
 }

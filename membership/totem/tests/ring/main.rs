@@ -33,7 +33,7 @@ fn formed(seed: u64, count: u32) -> World {
     world
 }
 
-/// `SEEDS=from-to` runs others. `cargo xtask test` runs more than `cargo test`, whose result somebody waits for.
+/// `SEEDS=from-to` selects other seeds. `cargo xtask test` uses it to run more than the default.
 fn seeds() -> std::ops::Range<u64> {
     let given = std::env::var("SEEDS").ok();
     let parsed = given.as_deref().and_then(|s| s.split_once('-'));

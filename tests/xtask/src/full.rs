@@ -1,0 +1,329 @@
+//! `cargo xtask test --full`: all tests, in groups. Those that run programs use the release build.
+//!
+//! Nothing is skipped: a test that lacks root, a package or the conformance suites fails.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, anyhow, bail};
+
+use crate::gate::{self, Missing};
+use crate::nextest::{self, END_TO_END, Ignored};
+use crate::steps::Steps;
+use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
+use crate::{conformance, package, packages, previous};
+
+/// The number of new seeds for the simulator. Each runs on three or four cluster sizes.
+const FRESH_SEEDS: &str = "150";
+/// The number of mutated inputs for each fuzz target.
+const MUTATIONS: &str = "20000";
+
+/// A part of the run that can be selected by name.
+struct Group {
+    name: &'static str,
+    contents: &'static str,
+    tests: Tests,
+}
+
+enum Tests {
+    /// Needs only the build for tests.
+    Pure(fn() -> anyhow::Result<()>),
+    /// Needs root, all packages and the release build.
+    Installed(fn() -> anyhow::Result<()>),
+    /// The end-to-end tests in these modules of `tests/lab/tests`.
+    Modules(&'static [&'static str]),
+    /// The end-to-end tests of no other group, so that a new module is never left out.
+    OtherModules,
+}
+
+const GROUPS: &[Group] = &[
+    Group {
+        name: "gate",
+        contents: "'cargo xtask test --no-skip'",
+        tests: Tests::Pure(|| gate::test(Missing::Fail)),
+    },
+    Group {
+        name: "seeds",
+        contents: "the simulator and the property tests with new seeds",
+        tests: Tests::Pure(fresh_seeds),
+    },
+    Group { name: "fuzz", contents: "new mutations of the fuzz corpus", tests: Tests::Pure(fuzz) },
+    Group {
+        name: "mutants",
+        contents: "deliberate defects that the simulator must detect",
+        tests: Tests::Pure(mutants),
+    },
+    Group {
+        name: "conformance",
+        contents: "the suites for the scheduler, the tools and schema upgrades",
+        tests: Tests::Installed(|| suites(&conformance::OFFLINE)),
+    },
+    Group {
+        name: "daemons",
+        contents: "the conformance suites for the executor, fencer and attribute daemons",
+        tests: Tests::Installed(|| suites(&[conformance::DAEMONS])),
+    },
+    Group {
+        name: "components",
+        contents: "tests of single crates that need root or packages",
+        tests: Tests::Installed(components),
+    },
+    Group {
+        name: "cluster",
+        contents: "membership, fencing, resources, tools and the web server",
+        tests: Tests::OtherModules,
+    },
+    Group {
+        name: "workloads",
+        contents: "Debian's agents, containers, databases and the manual's recipes",
+        tests: Tests::Modules(&["agents", "container", "postgresql", "recipes", "routed_ip"]),
+    },
+    Group {
+        name: "partners",
+        contents: "Pacemaker, Corosync and its libraries, pcs, crmsh, booth and qnetd",
+        tests: Tests::Modules(&[
+            "booth",
+            "libraries",
+            "peers",
+            "remote_of_pacemaker",
+            "takeover",
+            "verbs",
+            "witness",
+            "witness_server",
+        ]),
+    },
+    Group {
+        name: "storage",
+        contents: "SBD, SCSI reservations, DLM and cluster file systems",
+        tests: Tests::Modules(&["locks", "sbd", "storage"]),
+    },
+    Group {
+        name: "packages",
+        contents: "the .deb and .rpm packages",
+        tests: Tests::Modules(&["package"]),
+    },
+    Group {
+        name: "upgrade",
+        contents: "a cluster of the previous release, node by node",
+        tests: Tests::Installed(|| previous::upgrade_from(previous::LAST_RELEASE)),
+    },
+    Group {
+        name: "install",
+        contents: "'cargo install' from the checkout and from a git URL, and the demo with it",
+        tests: Tests::Installed(install),
+    },
+];
+
+pub(crate) fn list() {
+    GROUPS.iter().for_each(|group| println!("{:13}{}", group.name, group.contents));
+}
+
+/// Runs the named groups, or all. With `resume`, groups that have passed since the last new run are left out.
+pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
+    let groups = select(names)?;
+    let mut record = Record::open(target().join("full-test.txt"))?;
+    if !resume {
+        record.forget(groups.iter().map(|group| group.name))?;
+    }
+    let version = source_version();
+    let is_open = |group: &&&Group| !record.passed.contains_key(group.name);
+    let needs_release = groups.iter().filter(is_open).any(|g| !matches!(g.tests, Tests::Pure(_)));
+
+    let mut steps = Steps::new();
+    if !steps.run("preparation", || prepare(needs_release)) {
+        return steps.finish();
+    }
+    for group in groups {
+        if let Some(earlier) = record.passed.get(group.name) {
+            steps.passed_earlier(group.name, earlier);
+        } else if steps.run(group.name, || group.run()) {
+            record.add(group.name, &version)?;
+        }
+    }
+    steps
+        .finish()
+        .context("'cargo xtask test --full --resume' runs the groups that have not passed")
+}
+
+fn select(names: &[&str]) -> anyhow::Result<Vec<&'static Group>> {
+    let all: Vec<&str> = GROUPS.iter().map(|group| group.name).collect();
+    if let Some(unknown) = names.iter().find(|name| !all.contains(name)) {
+        bail!("there is no group '{unknown}'; the groups are {}", all.join(", "));
+    }
+    Ok(GROUPS.iter().filter(|group| names.is_empty() || names.contains(&group.name)).collect())
+}
+
+/// Installs and builds what the groups need.
+pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
+    if needs_release {
+        packages::can_install().map_err(|reason| anyhow!(reason))?;
+        packages::install(&packages::GATE)?;
+        packages::install(&packages::FULL)?;
+        package::build()?;
+    }
+    nextest::install()?;
+    nextest::build()
+}
+
+impl Group {
+    fn run(&self) -> anyhow::Result<()> {
+        match self.tests {
+            Tests::Pure(tests) | Tests::Installed(tests) => tests(),
+            Tests::Modules(modules) => end_to_end(&in_modules(modules)),
+            Tests::OtherModules => {
+                let taken = in_modules(&listed_modules());
+                end_to_end(&format!("not ({taken} | test(={}))", previous::TEST))
+            }
+        }
+    }
+}
+
+fn listed_modules() -> Vec<&'static str> {
+    let modules = |group: &Group| match group.tests {
+        Tests::Modules(modules) => modules,
+        _ => &[],
+    };
+    GROUPS.iter().flat_map(modules).copied().collect()
+}
+
+fn in_modules(modules: &[&str]) -> String {
+    format!("test(/^({})::/)", modules.join("|"))
+}
+
+fn end_to_end(filter: &str) -> anyhow::Result<()> {
+    let filter = format!("{END_TO_END} & {filter}");
+    run(&mut nextest::tests("full", &filter, Ignored::Also, &built(RELEASE)))
+}
+
+fn components() -> anyhow::Result<()> {
+    run(&mut nextest::tests("full", &format!("not {END_TO_END}"), Ignored::Only, &built(RELEASE)))
+}
+
+fn suites(names: &[&'static str]) -> anyhow::Result<()> {
+    let suites = conformance::suites(&root(), names).map_err(|reason| anyhow!(reason))?;
+    conformance::check(&suites, &built(RELEASE).join("systole"))
+}
+
+fn new_seed() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs())
+}
+
+fn fresh_seeds() -> anyhow::Result<()> {
+    let simulated = run(gate::simulator().args(["--seeds", FRESH_SEEDS, "--record", gate::SEEDS]));
+    let seed = new_seed();
+    let ring_seeds = format!("{seed}-{}", seed + 60);
+    println!("Property tests with PROPTEST_RNG_SEED={seed} SEEDS={ring_seeds}");
+    let filter = "package(membership-totem) | binary(=random) | binary(=plans)";
+    let mut properties = nextest::unit_tests(filter, Ignored::Skip);
+    run(properties.env("PROPTEST_RNG_SEED", seed.to_string()).env("SEEDS", ring_seeds))?;
+    simulated
+}
+
+fn fuzz() -> anyhow::Result<()> {
+    let mut tests = nextest::tests("full", "package(tests-fuzz)", Ignored::Skip, &built(PROFILE));
+    tests.env("SYSTOLE_FUZZ_SEED", new_seed().to_string()).env("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
+    run(&mut tests)
+}
+
+fn mutants() -> anyhow::Result<()> {
+    let mut build = cargo(&["build", "--profile", PROFILE, "--locked", "--bin", "tests-sim"]);
+    run(build.args([
+        "-p",
+        "tests-sim",
+        "-p",
+        "tests-features",
+        "--features",
+        "tests-sim/mutants",
+    ]))?;
+    // Always the same seeds, so that a mutant only goes undetected because of a change.
+    run(gate::simulator().args(["--mutants", "--from", "1"]))
+}
+
+/// The git URL names the last commit, not the working tree. Both builds are unoptimized: the other groups test
+/// the release profile, and two more builds with it would take half an hour.
+fn install() -> anyhow::Result<()> {
+    let url = format!("file://{}", root().canonicalize()?.display());
+    for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
+        let to = target().join("installed");
+        let mut install = cargo(&["install", "--locked", "--debug", "--force"]);
+        run(install.args(source).arg("--target-dir").arg(target()).arg("--root").arg(&to))?;
+        // This test runs a copy of the program outside of the checkout.
+        let filter = format!("{END_TO_END} & test(=demo::an_ordinary_user_can_try_it)");
+        run(&mut nextest::tests("full", &filter, Ignored::Also, &to.join("bin")))?;
+    }
+    Ok(())
+}
+
+fn source_version() -> String {
+    let described = output(in_repository("git").args(["describe", "--always", "--dirty"]));
+    described.map_or_else(|_| "an unknown commit".to_owned(), |text| text.trim().to_owned())
+}
+
+/// The groups that have passed, each with the version of the source. The file has a line for each.
+struct Record {
+    file: PathBuf,
+    passed: BTreeMap<String, String>,
+}
+
+impl Record {
+    fn open(file: PathBuf) -> anyhow::Result<Record> {
+        let text = match std::fs::read_to_string(&file) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            text => text.with_context(|| format!("cannot read {}", file.display()))?,
+        };
+        let lines = text.lines().filter_map(|line| line.split_once(' '));
+        let passed = lines.map(|(group, version)| (group.to_owned(), version.to_owned())).collect();
+        Ok(Record { file, passed })
+    }
+
+    fn forget<'a>(&mut self, groups: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
+        groups.for_each(|group| _ = self.passed.remove(group));
+        self.save()
+    }
+
+    fn add(&mut self, group: &str, version: &str) -> anyhow::Result<()> {
+        self.passed.insert(group.to_owned(), version.to_owned());
+        self.save()
+    }
+
+    fn save(&self) -> anyhow::Result<()> {
+        let lines = self.passed.iter().map(|(group, version)| format!("{group} {version}\n"));
+        std::fs::create_dir_all(self.file.parent().unwrap_or(Path::new(".")))
+            .and_then(|()| std::fs::write(&self.file, lines.collect::<String>()))
+            .with_context(|| format!("cannot write {}", self.file.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_selected_by_name() {
+        assert_eq!(select(&[]).unwrap().len(), GROUPS.len());
+        let names: Vec<_> = select(&["fuzz", "gate"]).unwrap().iter().map(|g| g.name).collect();
+        assert_eq!(names, ["gate", "fuzz"]);
+        let error = select(&["fuz"]).err().unwrap().to_string();
+        assert!(error.contains("no group 'fuz'") && error.contains("fuzz"), "{error}");
+    }
+
+    #[test]
+    fn every_listed_module_exists() {
+        for module in listed_modules() {
+            assert!(root().join(format!("tests/lab/tests/{module}.rs")).exists(), "{module}");
+        }
+    }
+
+    #[test]
+    fn passed_groups_are_remembered_until_they_run_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Record::open(directory.path().join("record")).unwrap();
+        let mut record = open();
+        record.add("fuzz", "1234-dirty").unwrap();
+        record.add("gate", "an unknown commit").unwrap();
+        assert_eq!(open().passed["gate"], "an unknown commit");
+        open().forget(["gate"].into_iter()).unwrap();
+        assert_eq!(open().passed.keys().collect::<Vec<_>>(), ["fuzz"]);
+    }
+}

@@ -1,0 +1,129 @@
+//! `cargo xtask test`: the checks that decide whether a change lands.
+//!
+//! The gate is deterministic: all seeds are fixed, and no test is retried. Its steps run one after another, so
+//! that tests with real daemons never compete with the simulator for processors.
+
+use std::process::Command;
+
+use anyhow::bail;
+
+use crate::conformance::{self, Suite};
+use crate::nextest::{self, END_TO_END, Ignored};
+use crate::packages;
+use crate::steps::Steps;
+use crate::{PROFILE, built, cargo, in_repository, root, run};
+
+/// The simulator's fixed seeds.
+pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
+
+/// The shell scripts that are linted.
+const SCRIPTS: [&str; 2] = [".ci/run", "crm/stored/fixtures/record.sh"];
+
+/// The end-to-end tests of the gate. The others only run with `--full`.
+const SMOKE: [&str; 10] = [
+    "smoke::three_nodes_form_a_cluster_and_share_changes",
+    "vip::the_address_is_on_one_node_at_a_time_whatever_happens",
+    "quorum::three_partitions_without_quorum_stop_resources_and_fence_nobody",
+    "container::a_container_is_failed_over_with_its_address",
+    "smoke::a_promotable_clone_fails_over_after_fencing",
+    "reload::a_changed_file_is_loaded_by_all_nodes_or_by_none",
+    "lanes::a_reloadable_parameter_is_changed_without_a_restart",
+    "smoke::a_remote_node_runs_and_recovers_a_resource",
+    "web::login_needs_the_password_and_membership_in_the_group",
+    "demo::an_ordinary_user_can_try_it",
+];
+
+/// The ignored unit test that reads the conformance suites.
+const NEEDS_SUITES: &str = "package(cli-operator) & binary(=text)";
+
+/// What to do about steps that cannot run here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    /// Report them as skipped.
+    Skip,
+    /// The same, and skip all that need root even if this is root.
+    SkipRoot,
+    /// Fail before anything is built.
+    Fail,
+}
+
+pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
+    let suites = conformance::suites(&root(), &conformance::OFFLINE);
+    let as_root = match missing {
+        Missing::SkipRoot => Err("left out by 'quick'".to_owned()),
+        _ => packages::can_install(),
+    };
+    if missing == Missing::Fail
+        && let Some(reason) = suites.as_ref().err().or(as_root.as_ref().err())
+    {
+        bail!("not every step can run: {reason}");
+    }
+
+    let mut steps = Steps::new();
+    let prepared = steps.run("install", || {
+        as_root.iter().try_for_each(|()| packages::install(&packages::GATE))?;
+        nextest::install()
+    });
+    steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
+    steps.run("clippy", clippy);
+    if !prepared || !steps.run("build", nextest::build) {
+        return steps.finish();
+    }
+    steps.run("unit tests", unit_tests);
+    steps.run("simulator", || run(simulator().args(["--list", SEEDS])));
+    match suites {
+        Ok(suites) => _ = steps.run("conformance", || conformance(&suites)),
+        Err(reason) => steps.skip("conformance", &reason),
+    }
+    match as_root {
+        Ok(()) => {
+            steps.run("shellcheck", || run(in_repository("shellcheck").args(SCRIPTS)));
+            steps.run("smoke tests", smoke_tests);
+        }
+        Err(reason) => ["shellcheck", "smoke tests"].iter().for_each(|s| steps.skip(s, &reason)),
+    }
+    steps.finish()
+}
+
+fn clippy() -> anyhow::Result<()> {
+    let mut clippy = cargo(&["clippy", "--profile", PROFILE, "--all-targets"]);
+    run(clippy.args(nextest::TARGETS).args(["--", "-D", "warnings"]))
+}
+
+/// Includes golden files, the simulator's scenarios, the fuzz corpus and the compatibility tests.
+fn unit_tests() -> anyhow::Result<()> {
+    let mut tests = nextest::unit_tests(&format!("not {END_TO_END}"), Ignored::Skip);
+    // The seeds of the ring's own simulator.
+    run(tests.env("SEEDS", "0-60"))
+}
+
+pub(crate) fn simulator() -> Command {
+    in_repository(built(PROFILE).join("tests-sim"))
+}
+
+fn conformance(suites: &[Suite]) -> anyhow::Result<()> {
+    conformance::check(suites, &built(PROFILE).join("systole"))?;
+    run(&mut nextest::unit_tests(NEEDS_SUITES, Ignored::Only))
+}
+
+fn smoke_tests() -> anyhow::Result<()> {
+    let names = SMOKE.map(|name| format!("test(={name})")).join(" | ");
+    let filter = format!("{END_TO_END} & ({names})");
+    run(&mut nextest::tests("smoke", &filter, Ignored::Also, &built(PROFILE)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// nextest accepts a filter that names an unknown test.
+    #[test]
+    fn every_smoke_test_exists() {
+        for name in SMOKE {
+            let (module, test) = name.split_once("::").unwrap();
+            let file = root().join(format!("tests/lab/tests/{module}.rs"));
+            let source = std::fs::read_to_string(file).unwrap();
+            assert!(source.contains(&format!("#[test]\nfn {test}()")), "{name}");
+        }
+    }
+}

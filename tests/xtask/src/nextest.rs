@@ -1,0 +1,74 @@
+//! Builds the test programs and runs them with `cargo-nextest`. Its profiles are in `.config/nextest.toml`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::{PROFILE, built, cargo, quiet, run, target};
+
+/// The version that is installed if there is none.
+const VERSION: &str = "0.9.143";
+
+/// Every command selects the whole workspace. With fewer packages Cargo would enable other features of the
+/// dependencies, and build most of them again.
+pub(crate) const TARGETS: [&str; 6] =
+    ["--workspace", "--locked", "--bins", "--tests", "--test", "end-to-end"];
+
+/// The filter for the tests that run on simulated hosts.
+pub(crate) const END_TO_END: &str = "binary(=end-to-end)";
+
+/// Where `cargo-nextest` is installed if the user has none.
+fn own_copy() -> PathBuf {
+    target().join("tools/bin/cargo-nextest")
+}
+
+fn nextest() -> Command {
+    let mut command = match own_copy() {
+        program if program.exists() => crate::in_repository(&program),
+        _ => cargo(&[]),
+    };
+    command.arg("nextest");
+    command
+}
+
+/// Installs `cargo-nextest` below the target directory, unless a recent one is installed.
+pub(crate) fn install() -> anyhow::Result<()> {
+    if quiet(nextest().args(["show-config", "version"])).is_ok() {
+        return Ok(());
+    }
+    println!("Installing cargo-nextest {VERSION} as {}", own_copy().display());
+    let words = ["install", "--locked", "--debug", "cargo-nextest", "--version", VERSION, "--root"];
+    run(cargo(&words).arg(target().join("tools")))
+}
+
+/// Builds all programs and tests with the profile for tests.
+pub(crate) fn build() -> anyhow::Result<()> {
+    run(cargo(&["build", "--profile", PROFILE]).args(TARGETS))
+}
+
+/// The command that runs the tests that match `filter`, with a profile of nextest. They test the
+/// programs in the directory `programs`. It fails if no test matches.
+pub(crate) fn tests(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
+    let ignored = match ignored {
+        Ignored::Skip => "default",
+        Ignored::Only => "only",
+        Ignored::Also => "all",
+    };
+    let mut command = nextest();
+    command.args(["run", "--cargo-profile", PROFILE, "--profile", profile]).args(TARGETS);
+    command.args(["--run-ignored", ignored, "--no-tests", "fail", "-E", filter]);
+    command.env("SYSTOLE_BIN", programs.join("systole"));
+    command
+}
+
+/// The same for tests that need neither hosts nor the release build.
+pub(crate) fn unit_tests(filter: &str, ignored: Ignored) -> Command {
+    tests("default", filter, ignored, &built(PROFILE))
+}
+
+/// What to do with tests that are marked `#[ignore]` because they need root, packages or the conformance suites.
+#[derive(Clone, Copy)]
+pub(crate) enum Ignored {
+    Skip,
+    Only,
+    Also,
+}
