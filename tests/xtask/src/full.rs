@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, anyhow, bail};
 
 use crate::gate::{self, Missing};
-use crate::nextest::{self, END_TO_END, Ignored};
+use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
 use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
 use crate::{conformance, package, packages, previous};
@@ -192,12 +192,11 @@ fn in_modules(modules: &[&str]) -> String {
 }
 
 fn end_to_end(filter: &str) -> anyhow::Result<()> {
-    let filter = format!("{END_TO_END} & {filter}");
-    run(&mut nextest::tests("full", &filter, Ignored::Also, &built(RELEASE)))
+    run(&mut nextest::end_to_end("full", filter, &built(RELEASE)))
 }
 
 fn components() -> anyhow::Result<()> {
-    run(&mut nextest::tests("full", &format!("not {END_TO_END}"), Ignored::Only, &built(RELEASE)))
+    run(&mut nextest::tests("full", "all()", Ignored::Only, &built(RELEASE)))
 }
 
 fn suites(names: &[&'static str]) -> anyhow::Result<()> {
@@ -249,8 +248,8 @@ fn install() -> anyhow::Result<()> {
         let mut install = cargo(&["install", "--locked", "--debug", "--force"]);
         run(install.args(source).arg("--target-dir").arg(target()).arg("--root").arg(&to))?;
         // This test runs a copy of the program outside of the checkout.
-        let filter = format!("{END_TO_END} & test(=demo::an_ordinary_user_can_try_it)");
-        run(&mut nextest::tests("full", &filter, Ignored::Also, &to.join("bin")))?;
+        let filter = "test(=demo::an_ordinary_user_can_try_it)";
+        run(&mut nextest::end_to_end("full", filter, &to.join("bin")))?;
     }
     Ok(())
 }

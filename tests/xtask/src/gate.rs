@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::bail;
 
 use crate::conformance::{self, Suite};
-use crate::nextest::{self, END_TO_END, Ignored};
+use crate::nextest::{self, Ignored};
 use crate::packages;
 use crate::steps::Steps;
 use crate::{PROFILE, built, cargo, in_repository, root, run};
@@ -86,15 +86,15 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
 }
 
 fn clippy() -> anyhow::Result<()> {
-    let mut clippy = cargo(&["clippy", "--profile", PROFILE, "--all-targets"]);
-    run(clippy.args(nextest::TARGETS).args(["--", "-D", "warnings"]))
+    [&["--all-targets"][..], &nextest::END_TO_END].into_iter().try_for_each(|targets| {
+        let mut clippy = cargo(&["clippy", "--profile", PROFILE]);
+        run(clippy.args(nextest::WORKSPACE).args(targets).args(["--", "-D", "warnings"]))
+    })
 }
 
 /// Includes golden files, the simulator's scenarios, the fuzz corpus and the compatibility tests.
 fn unit_tests() -> anyhow::Result<()> {
-    let mut tests = nextest::unit_tests(&format!("not {END_TO_END}"), Ignored::Skip);
-    // The seeds of the ring's own simulator.
-    run(tests.env("SEEDS", "0-60"))
+    run(&mut nextest::unit_tests("all()", Ignored::Skip))
 }
 
 pub(crate) fn simulator() -> Command {
@@ -107,9 +107,8 @@ fn conformance(suites: &[Suite]) -> anyhow::Result<()> {
 }
 
 fn smoke_tests() -> anyhow::Result<()> {
-    let names = SMOKE.map(|name| format!("test(={name})")).join(" | ");
-    let filter = format!("{END_TO_END} & ({names})");
-    run(&mut nextest::tests("smoke", &filter, Ignored::Also, &built(PROFILE)))
+    let filter = SMOKE.map(|name| format!("test(={name})")).join(" | ");
+    run(&mut nextest::end_to_end("smoke", &filter, &built(PROFILE)))
 }
 
 #[cfg(test)]

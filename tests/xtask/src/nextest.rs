@@ -10,11 +10,11 @@ const VERSION: &str = "0.9.143";
 
 /// Every command selects the whole workspace. With fewer packages Cargo would enable other features of the
 /// dependencies, and build most of them again.
-pub(crate) const TARGETS: [&str; 6] =
-    ["--workspace", "--locked", "--bins", "--tests", "--test", "end-to-end"];
-
-/// The filter for the tests that run on simulated hosts.
-pub(crate) const END_TO_END: &str = "binary(=end-to-end)";
+pub(crate) const WORKSPACE: [&str; 2] = ["--workspace", "--locked"];
+/// All programs and their tests, except for the end-to-end tests.
+const UNIT: [&str; 2] = ["--bins", "--tests"];
+/// The end-to-end tests. They need a command of their own, as Cargo ignores `--test` beside `--tests`.
+pub(crate) const END_TO_END: [&str; 2] = ["--test", "end-to-end"];
 
 /// Where `cargo-nextest` is installed if the user has none.
 fn own_copy() -> PathBuf {
@@ -42,25 +42,41 @@ pub(crate) fn install() -> anyhow::Result<()> {
 
 /// Builds all programs and tests with the profile for tests.
 pub(crate) fn build() -> anyhow::Result<()> {
-    run(cargo(&["build", "--profile", PROFILE]).args(TARGETS))
+    let build =
+        |targets| run(cargo(&["build", "--profile", PROFILE]).args(WORKSPACE).args(targets));
+    [UNIT, END_TO_END].into_iter().try_for_each(build)
 }
 
 /// The command that runs the tests that match `filter`, with a profile of nextest. They test the
 /// programs in the directory `programs`. It fails if no test matches.
-pub(crate) fn tests(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
+fn matching(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
     let ignored = match ignored {
         Ignored::Skip => "default",
         Ignored::Only => "only",
         Ignored::Also => "all",
     };
     let mut command = nextest();
-    command.args(["run", "--cargo-profile", PROFILE, "--profile", profile]).args(TARGETS);
+    command.args(["run", "--cargo-profile", PROFILE, "--profile", profile]).args(WORKSPACE);
     command.args(["--run-ignored", ignored, "--no-tests", "fail", "-E", filter]);
     command.env("SYSTOLE_BIN", programs.join("systole"));
     command
 }
 
-/// The same for tests that need neither hosts nor the release build.
+/// The command for end-to-end tests.
+pub(crate) fn end_to_end(profile: &str, filter: &str, programs: &Path) -> Command {
+    let mut command = matching(profile, filter, Ignored::Also, programs);
+    command.args(END_TO_END);
+    command
+}
+
+/// The command for the tests of single crates.
+pub(crate) fn tests(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
+    let mut command = matching(profile, filter, ignored, programs);
+    command.args(UNIT);
+    command
+}
+
+/// The same with the default profile and the build for tests.
 pub(crate) fn unit_tests(filter: &str, ignored: Ignored) -> Command {
     tests("default", filter, ignored, &built(PROFILE))
 }

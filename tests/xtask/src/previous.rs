@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::nextest::{self, END_TO_END, Ignored};
-use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, quiet, run, target};
+use crate::nextest;
+use crate::{RELEASE, built, cargo, in_repository, output, quiet, run, target};
 
 /// The commit of release 0.1.0.
 pub(crate) const LAST_RELEASE: &str = "a314db98";
@@ -15,8 +15,8 @@ pub(crate) const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgr
 /// Upgrades a cluster of this commit to the release build.
 pub(crate) fn upgrade_from(name: &str) -> anyhow::Result<()> {
     let earlier = build(name)?;
-    let filter = format!("{END_TO_END} & test(={TEST})");
-    let mut test = nextest::tests("full", &filter, Ignored::Also, &built(RELEASE));
+    let filter = format!("test(={TEST})");
+    let mut test = nextest::end_to_end("full", &filter, &built(RELEASE));
     run(test.env("SYSTOLE_PREVIOUS", earlier)).with_context(|| {
         format!(
             "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did \
@@ -35,9 +35,9 @@ fn build(name: &str) -> anyhow::Result<PathBuf> {
     })?;
     let (source, results) = (target().join("previous/source"), target().join("previous/target"));
     check_out(commit.trim(), &source)?;
-    let mut build = cargo(&["build", "--profile", PROFILE, "--locked", "-p", "cli-systole"]);
+    let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
     run(build.current_dir(&source).env("CARGO_TARGET_DIR", &results))?;
-    Ok(results.join(PROFILE).join("systole"))
+    Ok(results.join(RELEASE).join("systole"))
 }
 
 /// Checks a commit out in a directory, which is kept for the next time.
