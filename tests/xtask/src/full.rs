@@ -282,6 +282,8 @@ impl Record {
     }
 
     fn add(&mut self, group: &str, version: &str) -> anyhow::Result<()> {
+        // A run of other groups may have added to the file meanwhile.
+        *self = Record::open(self.file.clone())?;
         self.passed.insert(group.to_owned(), version.to_owned());
         self.save()
     }

@@ -21,8 +21,6 @@ pub(crate) const FULL: Packages =
 
 const FOR_GATE: &[(&str, &str)] = &[
     ("busybox-static", "/usr/bin/busybox"),
-    // It creates the user `hacluster`.
-    ("cluster-glue", "/usr/sbin/stonith"),
     ("conmon", "/usr/bin/conmon"),
     ("curl", "/usr/bin/curl"),
     ("ipmitool", "/usr/bin/ipmitool"),
@@ -35,6 +33,8 @@ const FOR_GATE: &[(&str, &str)] = &[
     ("podman", "/usr/bin/podman"),
     ("procps", "/usr/bin/ps"),
     ("python3", "/usr/bin/python3"),
+    // One of its dependencies creates the user `hacluster`.
+    ("resource-agents", "/usr/lib/ocf/resource.d/heartbeat/pgsql"),
     ("runc", "/usr/sbin/runc"),
     ("shellcheck", "/usr/bin/shellcheck"),
 ];
@@ -90,7 +90,6 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("qemu-system-x86", "/usr/bin/qemu-system-x86_64"),
     ("rabbitmq-server", "/usr/sbin/rabbitmqctl"),
     ("redis-server", "/usr/bin/redis-server"),
-    ("resource-agents", "/usr/lib/ocf/resource.d/heartbeat/pgsql"),
     ("rpm", "/usr/bin/rpmbuild"),
     ("rsync", "/usr/bin/rsync"),
     ("rsyslog", "/usr/sbin/rsyslogd"),
