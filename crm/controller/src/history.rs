@@ -1,6 +1,6 @@
 //! The operation history of a node, from which plans learn what runs there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::write::{NodeIdentity, OperationRecord, OperationResult, ResourceRecord, Update};
 use cib_model::{AgentTraits, base_name, operation_digest};
@@ -17,7 +17,18 @@ const RELEASED: u64 = 0;
 
 /// What a node has done, by resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct History(BTreeMap<String, ResourceRecord>);
+pub(crate) struct History {
+    records: BTreeMap<String, ResourceRecord>,
+    /// The keys of operations that were pending when the connection to this remote node moved here. Their
+    /// results may never arrive.
+    abandoned: BTreeSet<String>,
+}
+
+impl From<BTreeMap<String, ResourceRecord>> for History {
+    fn from(records: BTreeMap<String, ResourceRecord>) -> History {
+        History { records, abandoned: BTreeSet::new() }
+    }
+}
 
 /// A parameter of an operation whose failure does not have a node fenced.
 pub(crate) const FENCE_HELD: &str = "CRM_meta_fence_held";
@@ -42,18 +53,21 @@ impl History {
                 id,
             }));
         }
-        (History(resources), updates)
+        let operations = resources.values().flat_map(|record| record.operations.values());
+        let abandoned =
+            operations.filter(|op| op.result.is_none()).map(|op| op.key.clone()).collect();
+        (History { records: resources, abandoned }, updates)
     }
 
     /// The highest number of a call.
     pub(crate) fn last_call(&self) -> u32 {
-        let operations = self.0.values().flat_map(|record| record.operations.values());
+        let operations = self.records.values().flat_map(|record| record.operations.values());
         operations.filter_map(|op| op.result.as_ref()).map(|r| r.call).max().unwrap_or(0)
     }
 
     /// Whether the last thing that was done with a resource was to migrate it away.
     pub(crate) fn has_moved_away(&self, resource: &str) -> bool {
-        let record = self.0.get(resource);
+        let record = self.records.get(resource);
         let last = record.and_then(|r| r.operations.get(&format!("{resource}_last_0")));
         last.is_some_and(|op| {
             op.operation == "migrate_to" && op.result.as_ref().is_some_and(|r| r.code == code::OK)
@@ -72,7 +86,7 @@ impl History {
     }
 
     fn of(&mut self, operation: &Operation) -> &mut ResourceRecord {
-        let entry = self.0.entry(operation.resource.clone()).or_default();
+        let entry = self.records.entry(operation.resource.clone()).or_default();
         let Agent { class, provider, name } = operation.agent.clone();
         (entry.class, entry.provider, entry.agent) = (class, provider, name);
         let container = operation.params.iter().find(|(name, _)| name == "CRM_meta_container");
@@ -134,7 +148,20 @@ impl History {
         if ended {
             updates.push(forget(pending));
         }
+        if operation.action == "stop" && succeeded(report) {
+            updates.extend(self.take_abandoned(&operation.resource).into_iter().map(forget));
+        }
         updates
+    }
+
+    /// Removes the abandoned operations of a resource that has been stopped, and returns their ids. With
+    /// them it would count as active, and every plan would stop it again.
+    fn take_abandoned(&mut self, resource: &str) -> Vec<String> {
+        let Some(entry) = self.records.get_mut(resource) else { return Vec::new() };
+        let is_abandoned = |_: &String, op: &mut OperationRecord| {
+            op.result.is_none() && self.abandoned.remove(&op.key)
+        };
+        entry.operations.extract_if(.., is_abandoned).map(|(id, _)| id).collect()
     }
 
     /// Whether a repeated monitor of the promoted role finds the instance unpromoted because the
@@ -144,7 +171,7 @@ impl History {
         let tag = Tag::parse(&operation.tag);
         let is_demoted = (outcome.status, outcome.code) == (Status::Done, code::OK)
             && tag.is_some_and(|tag| tag.target_rc == code::PROMOTED);
-        let Some(entry) = self.0.get(&operation.resource).filter(|_| is_demoted) else {
+        let Some(entry) = self.records.get(&operation.resource).filter(|_| is_demoted) else {
             return false;
         };
         let last = entry.operations.get(&format!("{}_last_0", operation.resource));
@@ -158,24 +185,24 @@ impl History {
 
     /// The resources that it knows about.
     pub(crate) fn resources(&self) -> impl Iterator<Item = &String> {
-        self.0.keys()
+        self.records.keys()
     }
 
     /// Forgets a resource, except for operations under way; returns those.
     pub(crate) fn forget(&mut self, resource: &str) -> Option<History> {
-        let entry = self.0.get_mut(resource)?;
+        let entry = self.records.get_mut(resource)?;
         entry.operations.retain(|_, op| op.result.is_none());
         if entry.operations.is_empty() {
-            self.0.remove(resource);
+            self.records.remove(resource);
             return None;
         }
-        Some(History(BTreeMap::from([(resource.to_owned(), entry.clone())])))
+        Some(History::from(BTreeMap::from([(resource.to_owned(), entry.clone())])))
     }
 
     /// Forgets the last failure of a resource; returns the change of the CIB, if there was one.
     pub(crate) fn forget_failure(&mut self, node: String, resource: String) -> Option<Update> {
         let id = last_failure_id(&resource);
-        self.0.get_mut(&resource)?.operations.remove(&id)?;
+        self.records.get_mut(&resource)?.operations.remove(&id)?;
         Some(Update::ForgetOperation { node, resource, id })
     }
 
@@ -183,7 +210,8 @@ impl History {
     /// returns those, if any.
     pub(crate) fn hold(&mut self, resource: &str, reason: &str) -> Option<History> {
         let mut changed = BTreeMap::new();
-        for (name, entry) in self.0.iter_mut().filter(|(name, _)| base_name(name) == resource) {
+        for (name, entry) in self.records.iter_mut().filter(|(name, _)| base_name(name) == resource)
+        {
             let mut held = BTreeMap::new();
             for (id, op) in &mut entry.operations {
                 let expected = Tag::parse(&op.key).map_or(0, |tag| tag.target_rc);
@@ -201,7 +229,7 @@ impl History {
                 changed.insert(name.clone(), record);
             }
         }
-        (!changed.is_empty()).then_some(History(changed))
+        (!changed.is_empty()).then_some(History::from(changed))
     }
 
     /// The operation whose failure stands for one that an operator asks for, if the node has the
@@ -209,7 +237,7 @@ impl History {
     /// active.
     pub(crate) fn simulate_failure(&self, resource: &str) -> Option<Operation> {
         let ResourceRecord { class, provider, agent, operations, .. } =
-            self.0.get(resource)?.clone();
+            self.records.get(resource)?.clone();
         let is_stop = |id: &str| operations.get(id).is_some_and(|last| last.operation == "stop");
         if is_stop(&format!("{resource}_last_0")) || is_stop(&format!("{resource}_stop_0")) {
             return None;
@@ -230,19 +258,19 @@ impl History {
     /// The promotion of this instance of a clone has to be told again, if it is promoted and the others were
     /// told. Returns what has changed.
     pub(crate) fn tell_again(&mut self, resource: &str) -> Option<History> {
-        let entry = self.0.get_mut(resource)?;
+        let entry = self.records.get_mut(resource)?;
         let last = entry.operations.get(&format!("{resource}_last_0"))?;
         let is_promoted = last.operation == "promote";
         let untold = entry.untold.get_mut("promote").filter(|untold| is_promoted && !**untold)?;
         *untold = true;
         let record = ResourceRecord { operations: BTreeMap::new(), ..entry.clone() };
-        Some(History(BTreeMap::from([(resource.to_owned(), record)])))
+        Some(History::from(BTreeMap::from([(resource.to_owned(), record)])))
     }
 
     /// Forgets a recurring operation; returns the change of the CIB.
     pub(crate) fn remove_recurring(&mut self, node_id: String, operation: &Operation) -> Update {
         let id = operation_id(operation);
-        if let Some(resource) = self.0.get_mut(&operation.resource) {
+        if let Some(resource) = self.records.get_mut(&operation.resource) {
             resource.operations.remove(&id);
         }
         Update::ForgetOperation { node: node_id, resource: operation.resource.clone(), id }
@@ -250,7 +278,7 @@ impl History {
 
     /// The change that adds it to the CIB.
     pub(crate) fn into_update(self, node: NodeIdentity) -> Update {
-        Update::History(node, self.0)
+        Update::History(node, self.records)
     }
 }
 

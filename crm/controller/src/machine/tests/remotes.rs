@@ -358,6 +358,39 @@ fn a_connection_that_moves_takes_the_history_along_except_for_monitors() {
 }
 
 #[test]
+fn a_successful_stop_clears_a_start_that_was_pending_when_the_connection_moved() {
+    let start = OperationRecord {
+        operation: "start".to_owned(),
+        interval_ms: 0,
+        key: "9:9:0:former".to_owned(),
+        on_node: "far".to_owned(),
+        migrate_source: None,
+        migrate_target: None,
+        digest: String::new(),
+        restart: None,
+        secure: None,
+        started_s: 1,
+        result: None,
+        fence_held: false,
+    };
+    let operations = [("db_start_0".to_owned(), start)].into();
+    let resources = [("db".to_owned(), ResourceRecord { operations, ..Default::default() })].into();
+    let mut test = Test::new(2);
+    test.handle(Input::RemoteHistory { node: "far".to_owned(), resources });
+    test.connect("migrate_from");
+    let mut stop_clears_it = |code| {
+        test.hear(1, ordered(2, operation("stop")));
+        let report = report(operation("stop"), code);
+        let effects = test.handle(Input::RemoteReport { node: "far".to_owned(), report });
+        let clears =
+            |u: &Update| matches!(u, Update::ForgetOperation { id, .. } if id == "db_start_0");
+        effects.iter().any(|effect| matches!(effect, Effect::Cib(all) if all.iter().any(clears)))
+    };
+    assert!(!stop_clears_it(code::ERROR), "it may still be running");
+    assert!(stop_clears_it(code::OK));
+}
+
+#[test]
 fn nothing_is_done_on_a_remote_node_while_its_connection_changes() {
     let action = |operation: &str, node: &str, resource: (&str, &str, &str)| {
         let mut synapse = {
