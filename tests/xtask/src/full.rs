@@ -27,8 +27,8 @@ struct Group {
 }
 
 enum Tests {
-    /// Needs only the build for tests.
-    Pure(fn() -> anyhow::Result<()>),
+    /// Does not need the release build.
+    Plain(fn() -> anyhow::Result<()>),
     /// Needs root, all packages and the release build.
     Installed(fn() -> anyhow::Result<()>),
     /// The end-to-end tests in these modules of `tests/lab/tests`.
@@ -41,18 +41,18 @@ const GROUPS: &[Group] = &[
     Group {
         name: "gate",
         contents: "'cargo xtask test --no-skip'",
-        tests: Tests::Pure(|| gate::test(Missing::Fail)),
+        tests: Tests::Plain(|| gate::test(Missing::Fail)),
     },
     Group {
         name: "seeds",
         contents: "the simulator and the property tests with new seeds",
-        tests: Tests::Pure(fresh_seeds),
+        tests: Tests::Plain(fresh_seeds),
     },
-    Group { name: "fuzz", contents: "new mutations of the fuzz corpus", tests: Tests::Pure(fuzz) },
+    Group { name: "fuzz", contents: "new mutations of the fuzz corpus", tests: Tests::Plain(fuzz) },
     Group {
         name: "mutants",
         contents: "deliberate defects that the simulator must detect",
-        tests: Tests::Pure(mutants),
+        tests: Tests::Plain(mutants),
     },
     Group {
         name: "conformance",
@@ -111,7 +111,7 @@ const GROUPS: &[Group] = &[
     Group {
         name: "install",
         contents: "'cargo install' from the checkout and from a git URL, and the demo with it",
-        tests: Tests::Installed(install),
+        tests: Tests::Plain(install),
     },
 ];
 
@@ -128,7 +128,7 @@ pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
     }
     let version = source_version();
     let is_open = |group: &&&Group| !record.passed.contains_key(group.name);
-    let needs_release = groups.iter().filter(is_open).any(|g| !matches!(g.tests, Tests::Pure(_)));
+    let needs_release = groups.iter().filter(is_open).any(|g| !matches!(g.tests, Tests::Plain(_)));
 
     let mut steps = Steps::new();
     if !steps.run("preparation", || prepare(needs_release)) {
@@ -169,7 +169,7 @@ pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
 impl Group {
     fn run(&self) -> anyhow::Result<()> {
         match self.tests {
-            Tests::Pure(tests) | Tests::Installed(tests) => tests(),
+            Tests::Plain(tests) | Tests::Installed(tests) => tests(),
             Tests::Modules(modules) => end_to_end(&in_modules(modules)),
             Tests::OtherModules => {
                 let taken = in_modules(&listed_modules());
@@ -242,6 +242,8 @@ fn mutants() -> anyhow::Result<()> {
 /// The git URL names the last commit, not the working tree. Both builds are unoptimized: the other groups test
 /// the release profile, and two more builds with it would take half an hour.
 fn install() -> anyhow::Result<()> {
+    packages::can_install().map_err(|reason| anyhow!(reason))?;
+    packages::install(&packages::GATE)?;
     let url = format!("file://{}", root().canonicalize()?.display());
     for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
         let to = target().join("installed");
