@@ -107,6 +107,17 @@ extern "C" fn notify(_: u64, quorate: u32, _: u64, count: u32, members: *const u
     tell(format!("quorate {quorate}: {count} with {}", unsafe { *members }));
 }
 
+/// Waits for one event that has a callback. A process that joins before the first ring has formed is also sent that
+/// ring. This program has no callback for it, but as in Corosync it counts as the one event of a dispatch.
+fn next_callback(handle: u64) -> Vec<String> {
+    let dispatch = |_| {
+        // SAFETY: the function takes no pointers.
+        assert_eq!(unsafe { cpg_dispatch(handle, ONE) }, 1);
+        told()
+    };
+    (0..2).map(dispatch).find(|calls| !calls.is_empty()).unwrap_or_default()
+}
+
 fn name(text: &str) -> Name {
     let mut value = [0; 128];
     value[..text.len()].copy_from_slice(text.as_bytes());
@@ -151,13 +162,12 @@ fn a_program_is_served_like_by_corosync() {
         for text in [&b"one"[..], b"", &big, b"two"] {
             assert_eq!(sent(text), 1);
         }
-        // Each of these waits for one event.
-        (0..5).for_each(|_| assert_eq!(cpg_dispatch(handle, ONE), 1));
-        assert_eq!(told(), ["1 members: -0 +1", "one", "", "1000000 bytes", "two"]);
+        for expected in ["1 members: -0 +1", "one", "", "1000000 bytes", "two"] {
+            assert_eq!(next_callback(handle), [expected]);
+        }
         assert_eq!(cpg_leave(handle, &raw const group), 1);
         assert_eq!(sent(b"late"), 12);
-        assert_eq!(cpg_dispatch(handle, ONE), 1);
-        assert_eq!(told(), ["0 members: -1 +0"]);
+        assert_eq!(next_callback(handle), ["0 members: -1 +0"]);
         assert_eq!(
             (cpg_dispatch(handle, ALL), cpg_finalize(handle), cpg_finalize(handle)),
             (1, 1, 9)
