@@ -28,6 +28,8 @@ pub struct Opt {
     pub help: &'static str,
     /// Whether it changes what the tool does.
     pub effect: Effect,
+    /// The name under which the tool reads it, if it is another spelling of that option.
+    pub alias_of: Option<&'static str>,
 }
 
 /// Whether an option changes what its tool does. (A test finds options that are marked as read and
@@ -55,7 +57,7 @@ pub const fn value(long: &'static str, short: char, help: &'static str) -> Opt {
 /// An option; a blank as its letter means that it has none.
 pub const fn opt(long: &'static str, short: char, value: Value, help: &'static str) -> Opt {
     let short = if short == ' ' { None } else { Some(short) };
-    Opt { long, short, value, help, effect: Effect::Read }
+    Opt { long, short, value, help, effect: Effect::Read, alias_of: None }
 }
 
 impl Opt {
@@ -67,6 +69,15 @@ impl Opt {
     /// It has no effect.
     pub const fn idle(self, why: &'static str) -> Opt {
         Opt { effect: Effect::Idle(why), ..self }
+    }
+
+    /// It is another spelling of the option `long`.
+    pub const fn alias(self, long: &'static str) -> Opt {
+        Opt { alias_of: Some(long), ..self }
+    }
+
+    fn canonical(&self) -> &'static str {
+        self.alias_of.unwrap_or(self.long)
     }
 }
 
@@ -137,6 +148,30 @@ impl Given {
 /// # Errors
 /// What is wrong, in a sentence.
 pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
+    parse_with(options, args, false)
+}
+
+/// The option whose name starts with `prefix`. Those of the tool take precedence over common ones.
+fn completed(options: &[Opt], prefix: &str) -> Result<Option<Opt>, String> {
+    for table in [options, &COMMON] {
+        let found: Vec<&Opt> = table.iter().filter(|o| o.long.starts_with(prefix)).collect();
+        let Some(first) = found.first() else { continue };
+        if found.iter().all(|o| o.canonical() == first.canonical()) {
+            return Ok(Some(**first));
+        }
+        let names: Vec<String> = found.iter().map(|o| format!("--{}", o.long)).collect();
+        return Err(format!("Option --{prefix} is ambiguous: {}", names.join(", ")));
+    }
+    Ok(None)
+}
+
+/// Like [`parse`]. With `abbreviations`, an unambiguous prefix stands for a long option, as with
+/// getopt.
+pub(crate) fn parse_with(
+    options: &[Opt],
+    args: &[String],
+    abbreviations: bool,
+) -> Result<Given, String> {
     let known = |test: &dyn Fn(&Opt) -> bool| {
         options.iter().find(|o| test(o)).or_else(|| COMMON.iter().find(|o| test(o))).copied()
     };
@@ -154,7 +189,11 @@ pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
             };
             // The help consists of a single part.
             let name = if name.starts_with("help-") { "help-all" } else { name };
-            let opt = known(&|o| o.long == name).ok_or(format!("Unknown option --{name}"))?;
+            let opt = match known(&|o| o.long == name) {
+                None if abbreviations => completed(options, name)?,
+                exact => exact,
+            };
+            let opt = opt.ok_or(format!("Unknown option --{name}"))?;
             let value = match (opt.value, attached) {
                 (Value::No, Some(_)) => return Err(format!("Option --{name} takes no value")),
                 (Value::No, None) => None,
@@ -164,7 +203,7 @@ pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
                 }
                 (Value::Optional, None) => args.next_if(|a| !a.starts_with('-')).cloned(),
             };
-            given.options.push((opt.long, value));
+            given.options.push((opt.canonical(), value));
         } else if arg.len() > 1 && arg.starts_with('-') {
             let mut letters = arg[1..].chars();
             while let Some(letter) = letters.next() {
@@ -183,7 +222,7 @@ pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
                     ),
                     Value::Optional => args.next_if(|a| !a.starts_with('-')).cloned(),
                 };
-                given.options.push((opt.long, value));
+                given.options.push((opt.canonical(), value));
             }
         } else {
             given.rest.push(arg.clone());

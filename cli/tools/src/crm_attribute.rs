@@ -1,5 +1,4 @@
-//! `crm_attribute`: cluster options and node attributes. `crm_standby`, `crm_failcount` and
-//! `crm_master` are variants of it for one purpose each.
+//! `crm_attribute`: cluster options and node attributes.
 
 use cib_store::ErrorKind;
 use regex::Regex;
@@ -32,9 +31,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("all", 'a', "With --list-options: also those for experts"),
     value("wait", 'W', "Until when to wait: no, local or cluster")
         .implied("a change is answered once all members are certain to make it"),
-    value("attr-name", ' ', ""),
-    flag("get-value", ' ', ""),
-    value("node-uname", 'U', ""),
+    value("attr-name", ' ', "").alias("name"),
+    value("attr-value", ' ', "").alias("update"),
+    value("attr-id", ' ', "").alias("id"),
+    // Pacemaker demands a value, and does not use it.
+    opt("delete-attr", ' ', Value::Optional, "").alias("delete"),
+    flag("get-value", ' ', "").alias("query"),
+    value("node-uname", 'U', "").alias("node"),
     opt("quiet", 'Q', Value::No, ""),
     flag("inhibit-policy-engine", '!', "").idle("the cluster reacts to every change"),
 ];
@@ -73,7 +76,10 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         crate::options::list(crate::options::Kind::Cluster, given.has("all"), out);
         return Ok(());
     }
-    let command = match given.last_of(&["delete", "query", "get-value", "update"]) {
+    if let Some(value) = given.get("delete") {
+        out.fail(&format!("warning: '{value}' has no effect: --name selects what to delete"));
+    }
+    let command = match given.last_of(&["delete", "query", "update"]) {
         Some("delete") => Command::Delete,
         Some("update") => Command::Update(given.get("update").unwrap_or_default().into()),
         _ => Command::Query,
@@ -82,7 +88,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     let mut promotion = false;
     for (option, value) in given.iter() {
         match option {
-            "name" | "attr-name" => {
+            "name" => {
                 promotion = false;
                 name = value.map(str::to_string);
             }
@@ -144,17 +150,14 @@ fn prepare(
     name: Option<String>,
     promotion: bool,
 ) -> Result<Job, ToolError> {
-    let mut uname = given
-        .last_of(&["node", "node-uname"])
-        .and_then(|which| given.get(which))
-        .map(str::to_string);
+    let mut uname = given.get("node").map(str::to_string);
     let utilization = given.has("utilization");
     let kind = given.last_of(&["type", "lifetime", "utilization"]);
     let section = match kind {
         Some("utilization") => "nodes",
         Some(which) => match given.get(which).unwrap_or_default() {
-            "reboot" => "status",
-            "forever" => "nodes",
+            lifetime if lifetime.eq_ignore_ascii_case("reboot") => "status",
+            lifetime if lifetime.eq_ignore_ascii_case("forever") => "nodes",
             other => other,
         },
         None if promotion => "status",
@@ -343,19 +346,8 @@ fn delete(job: &Job, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) const STANDBY_OPTIONS: &[Opt] = &[
-    flag("query", 'G', "Print whether the node is in standby"),
-    value("update", 'v', "Set it: on or off"),
-    flag("delete", 'D', "Delete the setting"),
-    value("node", 'N', "The node, if it is not the local one"),
-    value("lifetime", 'l', "forever or reboot"),
-    value("id", 'i', "Id of the nvpair"),
-    value("uname", 'U', ""),
-    opt("quiet", 'Q', Value::No, ""),
-];
-
 /// Runs `crm_attribute` with these arguments.
-fn as_attribute(args: &[&str], out: &mut Out) -> i32 {
+pub(crate) fn as_attribute(args: &[&str], out: &mut Out) -> i32 {
     let args: Vec<String> = args.iter().map(|a| a.to_string()).collect();
     match crate::args::parse(OPTIONS, &args) {
         Ok(given) => run(&given, out),
@@ -364,153 +356,4 @@ fn as_attribute(args: &[&str], out: &mut Out) -> i32 {
             exit::USAGE
         }
     }
-}
-
-pub(crate) fn run_standby(given: &Given, out: &mut Out) -> i32 {
-    let node = given.get("node").or(given.get("uname")).map(str::to_string);
-    let node = node.unwrap_or_else(nvattrs::local_node);
-    let mut args = vec!["-N", &node, "-n", "standby"];
-    if let Some(id) = given.get("id") {
-        args.extend(["-i", id]);
-    }
-    let lifetime = given.get("lifetime");
-    let command = given.last_of(&["query", "update", "delete"]).unwrap_or("query");
-    match command {
-        "update" => args.extend(["-v", given.get("update").unwrap_or_default()]),
-        "delete" => args.push("-D"),
-        _ => args.push("-G"),
-    }
-    match (lifetime, command) {
-        (Some(lifetime), _) => {
-            args.extend(["-l", lifetime]);
-            as_attribute(&args, out)
-        }
-        (None, "update") => {
-            args.extend(["-l", "forever"]);
-            as_attribute(&args, out)
-        }
-        (None, "delete") => {
-            let forever = [&args[..], &["-l", "forever"]].concat();
-            let reboot = [&args[..], &["-l", "reboot"]].concat();
-            let first = as_attribute(&forever, out);
-            let second = as_attribute(&reboot, out);
-            if first != exit::OK { first } else { second }
-        }
-        (None, _) => {
-            // Permanent values are shown before transient ones.
-            let place = Place { section: "nodes".into(), ..Place::default() };
-            let set = connect().ok().is_some_and(|mut cib| {
-                nvattrs::node_id(cib.as_mut(), &node).is_ok_and(|(id, remote)| {
-                    let place = Place { node: Some(id), remote, ..place };
-                    nvattrs::find(cib.as_mut(), &place, None, Some("standby")).is_ok()
-                })
-            });
-            if set {
-                args.extend(["-l", "forever"]);
-            } else {
-                args.extend(["-l", "reboot", "-d", "off"]);
-            }
-            as_attribute(&args, out)
-        }
-    }
-}
-
-pub(crate) const FAILCOUNT_OPTIONS: &[Opt] = &[
-    flag("query", 'G', "Print the fail count"),
-    flag("delete", 'D', "Clear the failures"),
-    value("resource", 'r', "The resource"),
-    value("node", 'N', "The node, if it is not the local one"),
-    value("operation", 'n', "Only failures of this operation"),
-    value("interval", 'I', "Only failures of the operation with this interval"),
-    opt("quiet", 'Q', Value::No, ""),
-];
-
-pub(crate) fn run_failcount(given: &Given, out: &mut Out) -> i32 {
-    let Some(resource) = given.get("resource") else {
-        out.fail("resource name required");
-        return exit::USAGE;
-    };
-    let node = given.get("node").map(str::to_string).unwrap_or_else(nvattrs::local_node);
-    let operation = given.get("operation");
-    if given.last_of(&["query", "delete"]) == Some("delete") {
-        let mut args = vec![
-            "--cleanup".to_string(),
-            format!("--resource={resource}"),
-            format!("--node={node}"),
-        ];
-        args.extend(operation.map(|o| format!("--operation={o}")));
-        args.extend(given.get("interval").map(|i| format!("--interval={i}")));
-        return crate::run("crm_resource", &args);
-    }
-    match fail_count(&node, resource, operation, given.get("interval")) {
-        Ok(count) => {
-            if out.quiet {
-                out.line(&count);
-            } else {
-                let interval = cib_model::parse_interval_ms(given.get("interval"));
-                let of = operation.map(|op| format!("#{op}_{interval}"));
-                let of = of.unwrap_or_default();
-                out.line(&format!("scope=status  name=fail-count-{resource}{of} value={count}"));
-            }
-            exit::OK
-        }
-        Err(error) => out.status(Err(error)),
-    }
-}
-
-/// The total number of a resource's failures on a node, as text; INFINITY if any part of the sum
-/// is.
-fn fail_count(
-    node: &str,
-    resource: &str,
-    operation: Option<&str>,
-    interval: Option<&str>,
-) -> Result<String, ToolError> {
-    let mut cib = connect()?;
-    let (id, remote) = nvattrs::node_id(cib.as_mut(), node)?;
-    let place = Place { section: "status".into(), node: Some(id), remote, ..Place::default() };
-    let prefix = format!("fail-count-{resource}");
-    let suffix = operation.map(|o| {
-        let ms = cib_model::parse_interval_ms(Some(interval.unwrap_or("0")));
-        format!("#{o}_{ms}")
-    });
-    let pairs = nvattrs::find(cib.as_mut(), &place, None, None).unwrap_or_default();
-    let mut sum = 0;
-    for pair in pairs {
-        let Some(rest) = pair.name.strip_prefix(&prefix) else { continue };
-        let counts = rest.is_empty() || rest.starts_with('#');
-        if counts && suffix.as_ref().is_none_or(|s| rest == s) {
-            sum = cib_model::add_scores(sum, cib_model::parse_score(&pair.value).unwrap_or(0));
-        }
-    }
-    Ok(cib_model::readable_score(sum))
-}
-
-pub(crate) const MASTER_OPTIONS: &[Opt] = &[
-    value("resource", 'r', "The resource; by default the one whose agent runs this"),
-    flag("query", 'G', "Print the promotion score"),
-    value("update", 'v', "Set it"),
-    flag("delete", 'D', "Delete it"),
-    value("lifetime", 'l', "forever (the default) or reboot"),
-    value("node", 'N', "The node, if it is not the local one"),
-    value("id", 'i', "Id of the nvpair"),
-    opt("quiet", 'Q', Value::No, ""),
-];
-
-pub(crate) fn run_master(given: &Given, out: &mut Out) -> i32 {
-    let mut args = vec!["-p"];
-    args.extend(given.get("resource"));
-    // Agents give the lifetime; what people set by hand is meant to last.
-    args.extend(["-l", given.get("lifetime").unwrap_or("forever")]);
-    for (name, letter) in [("node", "-N"), ("id", "-i"), ("update", "-v")] {
-        if let Some(value) = given.get(name) {
-            args.extend([letter, value]);
-        }
-    }
-    match given.last_of(&["query", "update", "delete"]) {
-        Some("query") => args.push("-G"),
-        Some("delete") => args.push("-D"),
-        _ => {}
-    }
-    as_attribute(&args, out)
 }

@@ -26,6 +26,8 @@ mod cpgtool;
 mod crm_attribute;
 mod crm_diff;
 mod crm_error;
+mod crm_failcount;
+mod crm_master;
 mod crm_mon;
 mod crm_node;
 mod crm_report;
@@ -33,6 +35,7 @@ mod crm_resource;
 mod crm_rule;
 mod crm_shadow;
 mod crm_simulate;
+mod crm_standby;
 mod crm_ticket;
 mod crm_verify;
 mod crmadmin;
@@ -84,16 +87,22 @@ pub struct Tool {
     pub options: &'static [Opt],
     /// Whether it has arguments that belong to no option.
     pub takes_words: bool,
+    /// Whether long options may be abbreviated, because the original uses getopt.
+    abbreviations: bool,
     run: Run,
 }
 
 const fn tool(name: &'static str, options: &'static [Opt], run: Run, about: &'static str) -> Tool {
-    Tool { name, about, options, takes_words: false, run }
+    Tool { name, about, options, takes_words: false, abbreviations: false, run }
 }
 
 impl Tool {
     const fn with_words(self) -> Tool {
         Tool { takes_words: true, ..self }
+    }
+
+    const fn with_abbreviations(self) -> Tool {
+        Tool { abbreviations: true, ..self }
     }
 }
 
@@ -111,7 +120,8 @@ pub const TABLE: &[Tool] = &[
         cibadmin::run,
         "Reads and changes the cluster's configuration and status",
     )
-    .with_words(),
+    .with_words()
+    .with_abbreviations(),
     tool(
         "cibsecret",
         cibsecret::OPTIONS,
@@ -168,16 +178,13 @@ pub const TABLE: &[Tool] = &[
     tool("crm_error", crm_error::OPTIONS, crm_error::run, "Explains error codes").with_words(),
     tool(
         "crm_failcount",
-        crm_attribute::FAILCOUNT_OPTIONS,
-        crm_attribute::run_failcount,
+        crm_failcount::OPTIONS,
+        crm_failcount::run,
         "Reads and clears fail counts",
-    ),
-    tool(
-        "crm_master",
-        crm_attribute::MASTER_OPTIONS,
-        crm_attribute::run_master,
-        "Reads and changes promotion scores",
-    ),
+    )
+    .with_abbreviations(),
+    tool("crm_master", crm_master::OPTIONS, crm_master::run, "Reads and changes promotion scores")
+        .with_abbreviations(),
     tool("crm_mon", crm_mon::OPTIONS, crm_mon::run, "Shows the state of the cluster"),
     tool("crm_node", crm_node::OPTIONS, crm_node::run, "Shows the local node and the membership"),
     tool(
@@ -201,12 +208,8 @@ pub const TABLE: &[Tool] = &[
         crm_shadow::run,
         "Works on a copy of the cluster's configuration",
     ),
-    tool(
-        "crm_standby",
-        crm_attribute::STANDBY_OPTIONS,
-        crm_attribute::run_standby,
-        "Puts nodes into standby and back",
-    ),
+    tool("crm_standby", crm_standby::OPTIONS, crm_standby::run, "Puts nodes into standby and back")
+        .with_abbreviations(),
     tool(
         "crm_simulate",
         crm_simulate::OPTIONS,
@@ -338,7 +341,7 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
         out.fail(text);
         out.finish(exit::USAGE)
     };
-    let given = match args::parse(tool.options, args) {
+    let given = match args::parse_with(tool.options, args, tool.abbreviations) {
         Ok(given) => given,
         Err(text) => return fail(&text),
     };

@@ -65,7 +65,9 @@ fn every_option_is_read_by_its_tool_or_says_why_it_changes_nothing() {
         let own = |name: &String| name == module || name.starts_with(&below);
         let own: Vec<&Source> = sources.iter().filter(|(n, _)| own(n)).map(|(_, s)| s).collect();
         for option in &source.options {
-            let name = option.split('"').nth(1).unwrap();
+            // Another spelling is read under the name of its option.
+            let canonical = option.rsplit(".alias(").next().unwrap();
+            let name = canonical.split('"').nth(1).unwrap();
             count += 1;
             let marked = option.contains(".implied(") || option.contains(".idle(");
             let word = format!("\"{name}\"");

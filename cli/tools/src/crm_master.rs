@@ -1,0 +1,39 @@
+//! `crm_master`: `crm_attribute` for promotion scores.
+
+use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::crm_attribute::as_attribute;
+use crate::output::Out;
+
+pub(crate) const OPTIONS: &[Opt] = &[
+    value("resource", 'r', "The resource; by default the one whose agent runs this"),
+    flag("query", 'G', "Print the promotion score"),
+    value("update", 'v', "Set it"),
+    flag("delete", 'D', "Delete it"),
+    value("lifetime", 'l', "forever (the default) or reboot"),
+    value("node", 'N', "The node, if it is not the local one"),
+    value("id", 'i', "Id of the nvpair"),
+    flag("get-value", ' ', "").alias("query"),
+    value("attr-value", ' ', "").alias("update"),
+    flag("delete-attr", ' ', "").alias("delete"),
+    value("attr-id", ' ', "").alias("id"),
+    value("uname", 'U', "").alias("node"),
+    opt("quiet", 'Q', Value::No, ""),
+];
+
+pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+    let mut args = vec!["-p"];
+    args.extend(given.get("resource"));
+    // Agents give the lifetime; what people set by hand is meant to last.
+    args.extend(["-l", given.get("lifetime").unwrap_or("forever")]);
+    for (name, letter) in [("node", "-N"), ("id", "-i"), ("update", "-v")] {
+        if let Some(value) = given.get(name) {
+            args.extend([letter, value]);
+        }
+    }
+    match given.last_of(&["query", "update", "delete"]) {
+        Some("query") => args.push("-G"),
+        Some("delete") => args.push("-D"),
+        _ => {}
+    }
+    as_attribute(&args, out)
+}
