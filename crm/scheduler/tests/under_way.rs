@@ -398,6 +398,20 @@ fn a_guest_node_is_not_given_up_before_its_machine_was_looked_for() {
     assert!(starts.map(|(key, _)| key).all(|key| comes_after(&plan, key, fence)), "{plan:?}");
 }
 
+/// The guest is never connected, so only the state of its machine shows that nothing runs there.
+#[test]
+fn starts_wait_for_the_probe_and_the_stop_of_a_disabled_guest() {
+    let plan = |state: &str| {
+        running(&format!(
+            "node a\nnode b\nnode inner guest\nfencing\nprimitive db\nlocation l db b 100\n\
+             primitive vm remote-node=inner target-role=Stopped\n{state}"
+        ))
+    };
+    let (unknown, active) = (plan("unknown vm a"), plan("running vm a"));
+    assert!(comes_after(&unknown, "db_start_0 b", "vm_monitor_0 a"), "{unknown:?}");
+    assert!(comes_after(&active, "db_start_0 b", "vm_stop_0 a"), "{active:?}");
+}
+
 #[test]
 fn a_guest_node_that_only_lacks_its_connection_is_left_running() {
     let plan = running(

@@ -20,7 +20,9 @@ impl Scheduled {
                 if self.is_failed_remote(node) && !is_fenced {
                     self.fence_node(node, "the connection is unrecoverable", false);
                 }
-                continue;
+                if !self.may_be_running_unconnected(node) {
+                    continue;
+                }
             }
             if self[node].unclean || !self[node].probes_allowed {
                 continue;
@@ -29,6 +31,17 @@ impl Scheduled {
                 self.create_probe(*rsc, node);
             }
         }
+    }
+
+    /// Whether the machine of an offline guest node is active, or has yet to be probed. The guest cannot be probed,
+    /// but resources may run in it, so their starts wait for the probes and the stop of the machine.
+    fn may_be_running_unconnected(&self, node: NodeIx) -> bool {
+        let is_unprobed = |machine: RscIx| {
+            let mut hosts = self.node_order.iter().filter(|host| !self.is_remote_kind(**host));
+            hosts.any(|host| self[*host].online && self.probe_is_due(machine, *host))
+        };
+        let machine = self.node_launcher(node).filter(|_| self.config.under_way);
+        machine.is_some_and(|machine| !self[machine].active.is_empty() || is_unprobed(machine))
     }
 
     /// The resources to consider for each node. Most are known everywhere, and it takes much less time to
@@ -184,6 +197,9 @@ impl Scheduled {
                 self.order_rscs(guest, task::STOP, top, task::START, OrderFlags::ORDERED);
                 return false;
             }
+        }
+        if !self[node].online {
+            return false;
         }
         let probe = self.probe_action(rsc, node);
         if !self.is_clone(top) {
