@@ -3,13 +3,14 @@
 //! Pure. Each recipient gets its alerts one after the other, in the order of the events. Nothing
 //! waits for them: an agent that is too slow misses events, which is logged.
 //!
-//! The environment: Pacemaker Administration, "Writing an Alert Agent".
+//! The environment: Pacemaker Administration, "Writing an Alert Agent". Agents act on the kinds `node`,
+//! `fencing`, `resource` and `attribute`, so an event that Pacemaker does not have never uses one of them.
 
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cib_model::{Alert, Trouble, exit_status_text};
+use cib_model::{Alert, AlertEvents, Trouble, exit_status_text};
 
 /// How many calls may wait for one recipient.
 const WAITING_MAX: usize = 256;
@@ -47,8 +48,12 @@ pub enum Event {
         client: String,
         /// The node on which it was requested.
         origin: String,
-        /// Why it failed, if it did.
-        error: Option<String>,
+        /// The node that ran the fence agent, if any.
+        executor: Option<String>,
+        /// Identifies the operation.
+        reference: String,
+        /// How and why it failed, if it did.
+        error: Option<(FenceFailure, String)>,
     },
     /// Nodes can no longer be fenced, or can again.
     Readiness {
@@ -96,6 +101,28 @@ pub enum Event {
         /// Whether it is over.
         over: bool,
     },
+}
+
+/// How a fencing operation has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FenceFailure {
+    /// No device can fence the node.
+    NoDevice,
+    /// The operation has timed out.
+    TimedOut,
+    /// Any other failure.
+    Other,
+}
+
+impl FenceFailure {
+    /// Pacemaker's result code (a negated `ENODEV`, `ETIME` or `ENODATA`) and status text.
+    fn result(self) -> (i32, &'static str) {
+        match self {
+            FenceFailure::NoDevice => (-19, "No fence device"),
+            FenceFailure::TimedOut => (-62, "Timed Out"),
+            FenceFailure::Other => (-61, "Error"),
+        }
+    }
 }
 
 /// The number of a call; never reused by this daemon.
@@ -271,7 +298,7 @@ impl Alerts {
             ("recipient", alert.recipient.clone().unwrap_or_default()),
             ("node_sequence", self.events.to_string()),
             ("timestamp_epoch", (at_ms / 1000).to_string()),
-            ("timestamp_usec", (at_ms % 1000 * 1000).to_string()),
+            ("timestamp_usec", format!("{:06}", at_ms % 1000 * 1000)),
         ];
         own.extend(details(event));
         let own = own.into_iter().map(|(name, value)| (format!("CRM_alert_{name}"), value));
@@ -293,8 +320,11 @@ fn is_quiet(event: &Event) -> bool {
 
 fn wants(alert: &Alert, event: &Event) -> bool {
     let is_for_it = match event {
-        // Without a person, neither gets better.
-        Event::Link { .. } | Event::Readiness { .. } => true,
+        // An agent that selects some kinds may act on every call without checking the kind.
+        Event::Link { .. } | Event::Readiness { .. } => {
+            let AlertEvents { nodes, fencing, resources, .. } = alert.events;
+            alert.urgent_only || (nodes && fencing && resources)
+        }
         Event::Trouble { .. } => alert.urgent_only,
         _ => !alert.urgent_only,
     };
@@ -324,35 +354,35 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
             ("nodeid", id.clone()),
             ("desc", if *member { "member" } else { "lost" }.to_owned()),
         ],
-        // Agents know no kind of their own for links, and put the description after "is now".
         Event::Link { name, id, link, failed } => vec![
-            ("kind", "node".to_owned()),
+            ("kind", "link".to_owned()),
             ("node", name.clone()),
             ("nodeid", id.clone()),
-            (
-                "desc",
-                format!("member, link {link} {}", if *failed { "has failed" } else { "works" }),
-            ),
             ("link", link.to_string()),
+            ("rc", i32::from(*failed).to_string()),
+            ("desc", format!("link {link} {}", if *failed { "has failed" } else { "works" })),
         ],
-        Event::Fencing { target, action, client, origin, error } => vec![
-            ("kind", "fencing".to_owned()),
-            ("node", target.clone()),
-            ("task", action.clone()),
-            ("rc", i32::from(error.is_some()).to_string()),
-            (
-                "desc",
-                format!(
-                    "Operation {action} of {target} requested by {client} on {origin}: {}",
-                    error.as_deref().unwrap_or("OK")
-                ),
-            ),
-        ],
-        // To agents, the devices were monitored.
+        Event::Fencing { target, action, client, origin, executor, reference, error } => {
+            let (rc, result) = error.as_ref().map_or((0, "OK".to_owned()), |(failure, reason)| {
+                let (rc, status) = failure.result();
+                (rc, format!("{status} ({reason})"))
+            });
+            let executor = executor.as_deref().unwrap_or("the cluster");
+            let desc = format!(
+                "Operation {action} of {target} by {executor} for {client}@{origin}: {result} \
+                 (ref={reference})"
+            );
+            vec![
+                ("kind", "fencing".to_owned()),
+                ("node", target.clone()),
+                ("task", "st_notify_fence".to_owned()),
+                ("rc", rc.to_string()),
+                ("desc", desc),
+            ]
+        }
         Event::Readiness { nodes, ready, text } => vec![
-            ("kind", "fencing".to_owned()),
+            ("kind", "readiness".to_owned()),
             ("node", nodes.clone()),
-            ("task", "monitor".to_owned()),
             ("rc", i32::from(!ready).to_string()),
             ("desc", text.clone()),
         ],
@@ -384,7 +414,6 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Agents know no kind of their own for this.
 fn trouble_details(trouble: &Trouble, over: bool) -> Vec<(&'static str, String)> {
     let (id, begun, ended) = match trouble {
         Trouble::NotFenced(node) => (node, "lost without being fenced", "fenced, or back"),
@@ -396,12 +425,8 @@ fn trouble_details(trouble: &Trouble, over: bool) -> Vec<(&'static str, String)>
     };
     let desc = if over { ended } else { begun }.to_owned();
     let rc = i32::from(!over).to_string();
-    if let Trouble::NotFenced(_) = trouble {
-        return vec![("kind", "node".to_owned()), ("node", id.clone()), ("desc", desc), ("rc", rc)];
-    }
-    let fixed = [("kind", "resource"), ("task", "monitor"), ("interval", "0"), ("target_rc", "0")];
-    let fixed = fixed.map(|(name, value)| (name, value.to_owned()));
-    fixed.into_iter().chain([("rsc", id.clone()), ("desc", desc), ("rc", rc)]).collect()
+    let subject = if matches!(trouble, Trouble::NotFenced(_)) { "node" } else { "rsc" };
+    vec![("kind", "problem".to_owned()), (subject, id.clone()), ("desc", desc), ("rc", rc)]
 }
 
 #[cfg(test)]
@@ -410,6 +435,9 @@ mod tests {
     use cib_xml::Doc;
 
     use super::*;
+
+    const URGENT: &str = "<meta_attributes id='m'><nvpair id='n' name='urgent-only' value='true'/>\
+                          </meta_attributes>";
 
     fn configured(text: &str) -> Alerts {
         let xml = format!("<cib><configuration><alerts>{text}</alerts></configuration></cib>");
@@ -471,28 +499,76 @@ mod tests {
         assert_eq!(machine.under_way(), 2);
     }
 
+    /// The calls of an alert with these children for events that Pacemaker does not have.
+    fn additional_events(children: &str) -> Vec<String> {
+        let mut machine = configured(&format!("<alert id='a' path='/x'>{children}</alert>"));
+        let link = |failed| Event::Link { name: "n2".into(), id: "2".into(), link: 1, failed };
+        let readiness = |ready| Event::Readiness { nodes: "n2".into(), ready, text: "why".into() };
+        let problems = [Trouble::NotFenced("n2".into()), Trouble::Blocked("db".into())];
+        let problems = problems.map(|trouble| Event::Trouble { trouble, over: false });
+        let events = [link(true), link(false), readiness(false), readiness(true)];
+        let mut texts = Vec::new();
+        for event in events.iter().chain(&problems) {
+            machine.event(0, event);
+            for (id, text) in calls(&mut machine, &["_kind", "_node", "_task", "_rc", "_desc"]) {
+                texts.push(text);
+                machine.ended(id, Ok(()));
+            }
+        }
+        texts
+    }
+
     #[test]
-    fn a_failed_link_is_reported_as_news_about_its_node() {
-        let mut machine =
-            configured("<alert id='a' path='/x'><select><select_nodes/></select></alert>");
-        for (failed, desc) in [(true, "has failed"), (false, "works")] {
-            let (name, id) = ("n2".to_owned(), "2".to_owned());
-            machine.event(0, &Event::Link { name, id, link: 1, failed });
-            let call = calls(&mut machine, &["_kind", "_node", "_link", "_desc"]).remove(0);
-            assert_eq!(call.1, format!("node n2 1 member, link 1 {desc}"));
-            machine.ended(call.0, Ok(()));
+    fn events_that_pacemaker_lacks_have_their_own_kinds() {
+        let expected = [
+            "link n2 - 1 link 1 has failed",
+            "link n2 - 0 link 1 works",
+            "readiness n2 - 1 why",
+            "readiness n2 - 0 why",
+            "problem n2 - 1 lost without being fenced",
+            "problem - - 1 blocked by a failure",
+        ];
+        assert_eq!(additional_events(""), expected[..4]);
+        assert_eq!(additional_events(URGENT), expected);
+        let fencing = format!("<select><select_fencing/></select>{URGENT}");
+        assert_eq!(additional_events(&fencing), expected[2..4]);
+    }
+
+    #[test]
+    fn an_agent_that_selects_kinds_gets_only_pacemakers_events() {
+        for kinds in [
+            "<select_fencing/>",
+            "<select_nodes/>",
+            "<select_resources/>",
+            "<select_nodes/><select_fencing/><select_attributes/>",
+        ] {
+            assert_eq!(additional_events(&format!("<select>{kinds}</select>")), [""; 0], "{kinds}");
         }
     }
 
     #[test]
-    fn a_node_that_cannot_be_fenced_is_reported_as_a_failed_monitor() {
-        let mut machine =
-            configured("<alert id='a' path='/x'><select><select_fencing/></select></alert>");
-        for (ready, code) in [(false, 1), (true, 0)] {
-            let (nodes, text) = ("n2".to_owned(), "the reason".to_owned());
-            machine.event(0, &Event::Readiness { nodes, ready, text });
-            let call = calls(&mut machine, &["_kind", "_node", "_task", "_rc", "_desc"]).remove(0);
-            assert_eq!(call.1, format!("fencing n2 monitor {code} the reason"));
+    fn a_fence_is_reported_with_pacemakers_task_and_result() {
+        let mut machine = configured("<alert id='a' path='/x'/>");
+        let failed = |failure| Some((failure, "why".to_owned()));
+        for (error, rc, result) in [
+            (None, 0, "OK"),
+            (failed(FenceFailure::NoDevice), -19, "No fence device (why)"),
+            (failed(FenceFailure::TimedOut), -62, "Timed Out (why)"),
+            (failed(FenceFailure::Other), -61, "Error (why)"),
+        ] {
+            let event = Event::Fencing {
+                target: "n3".into(),
+                action: "reboot".into(),
+                client: "tool".into(),
+                origin: "n1".into(),
+                executor: Some("n2".into()),
+                reference: "7".into(),
+                error,
+            };
+            machine.event(1002, &event);
+            let call = calls(&mut machine, &["_kind", "_task", "_rc", "_usec", "_desc"]).remove(0);
+            let desc = format!("Operation reboot of n3 by n2 for tool@n1: {result} (ref=7)");
+            assert_eq!(call.1, format!("fencing st_notify_fence {rc} 002000 {desc}"));
             machine.ended(call.0, Ok(()));
         }
     }
@@ -513,6 +589,8 @@ mod tests {
                 action: "off".to_owned(),
                 client: "c".to_owned(),
                 origin: "n2".to_owned(),
+                executor: None,
+                reference: "n2-1".to_owned(),
                 error: None,
             };
             let events = [node("n1", true), monitor(10, 7, 0), fencing];
@@ -535,10 +613,8 @@ mod tests {
 
     #[test]
     fn what_lasts_although_the_cluster_does_what_it_can_is_reported_until_it_is_over() {
-        let urgent = "<meta_attributes id='m'><nvpair id='n' name='urgent-only' value='true'/>\
-                      </meta_attributes>";
         let mut machine = configured(&format!(
-            "<alert id='a' path='/x'>{urgent}</alert><alert id='b' path='/y'/>"
+            "<alert id='a' path='/x'>{URGENT}</alert><alert id='b' path='/y'/>"
         ));
         assert!(machine.want_troubles());
         let (db, lost) =

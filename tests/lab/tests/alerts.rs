@@ -96,9 +96,16 @@ fn an_agent_can_be_called_only_for_what_needs_a_person() {
     cluster.settle();
     cluster.sh("node1", "rm /run/web.state").unwrap();
     cluster.wait("it is reported", || !told(&cluster, "node1").is_empty());
-    let blocked = |log: &str| log.contains("for 'web' on '': blocked by a failure");
+    // The sample agent logs the environment of a kind that it does not know.
     let log = told(&cluster, "node1");
-    assert!(blocked(&log) && log.lines().count() == 1, "{log}");
+    assert!(
+        log.contains("Unhandled problem alert") && !log.contains("Resource operation"),
+        "{log}"
+    );
+    cluster.wait("the resource is named", || {
+        let log = told(&cluster, "node1");
+        log.contains("CRM_alert_rsc=web") && log.contains("CRM_alert_desc=blocked by a failure")
+    });
     cluster.must("node1", "resource cleanup web");
     cluster.wait("so is its end", || told(&cluster, "node1").contains("no longer blocked"));
 }
@@ -134,7 +141,7 @@ fn each_node_reports_its_events_to_the_agents() {
     cluster.power_off(lost).unwrap();
     let expected = [
         format!("Node '{lost}' is now 'lost'"),
-        format!("Fencing Operation reboot of {lost} requested by"),
+        format!("Fencing Operation reboot of {lost} by "),
         format!("Node '{lost}' is now 'member'"),
     ];
     for node in others {

@@ -53,7 +53,7 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     let told = |text: &str| {
         let log = cluster.sh("node1", "cat /run/alerts").unwrap();
         let all = &cluster.nodes()[1..];
-        all.iter().all(|node| log.matches(&format!("node {node} member, {text}\n")).count() == 1)
+        all.iter().all(|node| log.matches(&format!("link {node} {text}\n")).count() == 1)
     };
 
     cut(&cluster, "5405");

@@ -78,11 +78,12 @@ fn told(event: &Event, fencing: bool) -> Option<Vec<(&'static str, String)>> {
             ])
         }
         EventKind::FencingEnded { target, action, error, .. } if fencing => {
-            let desc = error.clone().unwrap_or_else(|| text("OK"));
+            let result = error.as_deref().unwrap_or("OK");
+            let desc = format!("Operation {action} of {target}: {result}");
             Some(vec![
                 ("node", text(target)),
                 ("rsc", String::new()),
-                ("task", text(action)),
+                ("task", text("st_notify_fence")),
                 ("rc", i32::from(error.is_some()).to_string()),
                 ("target_rc", text("0")),
                 ("status", text("0")),
@@ -123,7 +124,8 @@ mod tests {
             error: Some("no answer".into()),
         };
         check(fencing(), false, None);
-        let told = "node=n2 rsc= task=off rc=1 target_rc=0 status=0 desc=no answer";
+        let told = "node=n2 rsc= task=st_notify_fence rc=1 target_rc=0 status=0 \
+                    desc=Operation off of n2: no answer";
         check(fencing(), true, Some(told));
     }
 }

@@ -7,13 +7,17 @@ use std::sync::Arc;
 
 use cib_model::{RecordedNode, Time, expected_status};
 use cib_xml::Doc;
-use crm_alerts::Event;
+use crm_alerts::{Event, FenceFailure};
 use crm_attributes::Written;
 use crm_executor::{Report, Status};
+use crm_fencer::Cause;
 use membership_base::{Instant, NodeId, View};
 
 use super::Node;
 use crate::{Effect, Level};
+
+/// The `CRM_alert_nodeid` of a remote node, which has no id in the ring.
+const REMOTE_NODE_ID: &str = "0";
 
 impl Node {
     fn alert(&mut self, now: Instant, event: &Event) {
@@ -65,10 +69,9 @@ impl Node {
         self.setup.nodes.get(&node).or_else(|| self.voters.name(node)).cloned()
     }
 
-    /// A remote node has come up or is gone. Its id in the CIB is its name.
+    /// A remote node has come up or is gone.
     pub(super) fn alert_remote_node(&mut self, now: Instant, name: String, member: bool) {
-        let id = name.clone();
-        self.alert(now, &Event::Node { name, id, member });
+        self.alert(now, &Event::Node { name, id: REMOTE_NODE_ID.to_owned(), member });
     }
 
     pub(super) fn alert_link(&mut self, now: Instant, node: NodeId, link: u8, failed: bool) {
@@ -78,15 +81,23 @@ impl Node {
     }
 
     pub(super) fn alert_fencing(&mut self, now: Instant, record: &crm_fencer::Record) {
+        let failure = match record.cause {
+            Some(Cause::Missing) => FenceFailure::NoDevice,
+            Some(Cause::TimedOut) => FenceFailure::TimedOut,
+            Some(Cause::Refused) | None => FenceFailure::Other,
+        };
         let error = match &record.state {
-            crm_fencer::State::Failed(reason) => Some(reason.clone()),
+            crm_fencer::State::Failed(reason) => Some((failure, reason.clone())),
             crm_fencer::State::Done | crm_fencer::State::Pending => None,
         };
+        let id = &record.id;
         let event = Event::Fencing {
             target: record.target.clone(),
             action: record.action.clone(),
             client: record.client.clone(),
-            origin: record.id.asked_by.clone(),
+            origin: id.asked_by.clone(),
+            executor: record.executor.clone(),
+            reference: format!("{}-{}-{}", id.asked_by, id.incarnation.0, id.number),
             error,
         };
         self.alert(now, &event);
@@ -128,11 +139,14 @@ impl Node {
         let mut events = Vec::new();
         for Written { node, name, value, .. } in written {
             let id = self.setup.nodes.iter().find(|(_, known)| *known == node);
-            let id = id.map_or_else(|| node.clone(), |(id, _)| id.to_string());
-            let state = RecordedNode::all(root).find(|state| state.id() == Some(&id));
+            let id = id.map(|(id, _)| id.to_string());
+            // In the CIB, the id of a remote node is its name.
+            let in_cib = id.as_ref().unwrap_or(node);
+            let state = RecordedNode::all(root).find(|state| state.id() == Some(in_cib));
             let mut old = state.into_iter().flat_map(RecordedNode::transient_values);
             if old.find(|(known, _)| known == name).map(|(_, value)| value) != value.as_deref() {
                 let (node, name, value) = (node.clone(), name.clone(), value.clone());
+                let id = id.unwrap_or_else(|| REMOTE_NODE_ID.to_owned());
                 events.push(Event::Attribute { node, id, name, value });
             }
         }
