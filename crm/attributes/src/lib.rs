@@ -328,6 +328,9 @@ impl Attributes {
         if update.change == Change::Keep && !self.table.contains_key(&name) {
             return;
         }
+        if let Dampening::Set(ms) = update.dampening {
+            self.flush_if_delay_changes(now, &name, ms);
+        }
         let attribute = self.table.entry(name.clone()).or_insert_with(|| Attribute {
             dampen_ms: if let Dampening::Initial(ms) = update.dampening { ms } else { 0 },
             utilization: update.utilization,
@@ -356,6 +359,17 @@ impl Attributes {
             let mut nodes = nodes.unwrap_or_default();
             nodes.insert(update.node);
             self.unwritten.insert(name, Unwritten { nodes, ..new });
+        }
+    }
+
+    /// As in Pacemaker, a new delay writes the changes that are waiting. Agents rely on this to delete a
+    /// dampened attribute at once.
+    fn flush_if_delay_changes(&mut self, now: Instant, name: &str, dampen_ms: u64) {
+        if self.table.get(name).is_some_and(|attribute| attribute.dampen_ms != dampen_ms)
+            && let Some(unwritten) = self.unwritten.get_mut(name)
+        {
+            unwritten.due = now;
+            self.write_due(now);
         }
     }
 

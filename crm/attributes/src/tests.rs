@@ -374,3 +374,22 @@ fn a_capacity_stays_one() {
     assert_eq!(written.len(), 3);
     assert!(written.iter().all(|written| written.utilization), "{written:?}");
 }
+
+#[test]
+fn a_changed_delay_writes_the_waiting_change() {
+    let mut attributes = writer();
+    let mut change = |ms, change, dampening| {
+        let change = Update { dampening, ..Update::new("n1", "link", change) };
+        attributes.handle(at(ms), update(change));
+        let values: Vec<_> = written(&mut attributes).into_iter().map(|(_, value)| value).collect();
+        (values, attributes.poll_timeout())
+    };
+    let set = |value: &str| Change::Set(value.to_owned());
+    assert_eq!(change(0, set("5"), Dampening::Set(1000)), (vec![], Some(at(1000))));
+    assert_eq!(change(1, Change::Keep, Dampening::Set(1000)), (vec![], Some(at(1000))));
+    // The new value waits for the new delay.
+    let five = vec![Some("5".to_owned())];
+    assert_eq!(change(2, set("6"), Dampening::Set(2000)), (five, Some(at(2002))));
+    assert_eq!(change(3, Change::Delete, Dampening::Keep), (vec![], Some(at(2003))));
+    assert_eq!(change(4, Change::Keep, Dampening::Set(0)), (vec![None], None));
+}
