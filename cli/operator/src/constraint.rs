@@ -2,9 +2,9 @@
 
 use anyhow::bail;
 use cib_store::Operation;
-use cib_xml::{Doc, quoted};
+use cib_xml::{Doc, Node, quoted};
 
-use crate::edit;
+use crate::edit::{self, free_id};
 use crate::resource::find;
 
 /// An order of two resources.
@@ -48,6 +48,29 @@ fn element(name: &str, attributes: &[(&str, &str)]) -> Doc {
     doc
 }
 
+/// The id for a new constraint: `stem`, with a number if something else has that id.
+///
+/// If a constraint with such an id has the same values for the attributes in `key`, its id is returned, so
+/// that repeating a command is refused instead of adding a duplicate.
+pub fn default_id(cib: &Doc, stem: &str, key: &[(&str, Option<&str>)]) -> String {
+    let is_derived = |id: &&str| {
+        let number = id.strip_prefix(stem).and_then(|rest| rest.strip_prefix('-'));
+        *id == stem || number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let all = cib_model::section(cib.root(), "constraints").into_iter().flat_map(Node::children);
+    let same = all.filter(|known| key.iter().all(|(name, value)| known.attr(name) == *value));
+    let existing = same.filter_map(|known| known.attr("id")).find(is_derived);
+    existing.map_or_else(|| free_id(cib, stem), str::to_owned)
+}
+
+/// Adding a constraint, with `id` in place of its default id.
+pub fn create(mut constraint: Doc, id: Option<&str>) -> Operation {
+    if let Some(id) = id {
+        constraint.set_attr(constraint.root_id(), "id", id);
+    }
+    edit::create("constraints", &constraint)
+}
+
 /// Refuses an invalid score.
 ///
 /// # Errors
@@ -67,7 +90,8 @@ pub fn check_score(score: &str) -> anyhow::Result<()> {
 pub fn location(cib: &Doc, rsc: &str, node: &str, score: &str) -> anyhow::Result<Doc> {
     find(cib, rsc)?;
     check_score(score)?;
-    let id = format!("location-{rsc}-{node}");
+    let key = [("rsc", Some(rsc)), ("node", Some(node))];
+    let id = default_id(cib, &format!("location-{rsc}-{node}"), &key);
     let attributes = [("id", id.as_str()), ("rsc", rsc), ("node", node), ("score", score)];
     Ok(element("rsc_location", &attributes))
 }
@@ -79,18 +103,17 @@ pub fn location(cib: &Doc, rsc: &str, node: &str, score: &str) -> anyhow::Result
 pub fn order(cib: &Doc, order: &Order<'_>) -> anyhow::Result<Doc> {
     find(cib, order.first)?;
     find(cib, order.then)?;
-    let id = format!("order-{}-{}", order.first, order.then);
-    let mut attributes = vec![
-        ("id", id.as_str()),
-        ("first", order.first),
-        ("first-action", order.first_action),
-        ("then", order.then),
-        ("then-action", order.then_action),
-        ("kind", order.kind),
+    let key = [
+        ("first", Some(order.first)),
+        ("first-action", Some(order.first_action)),
+        ("then", Some(order.then)),
+        ("then-action", Some(order.then_action)),
+        ("kind", Some(order.kind)),
+        ("symmetrical", (!order.symmetrical).then_some("false")),
     ];
-    if !order.symmetrical {
-        attributes.push(("symmetrical", "false"));
-    }
+    let id = default_id(cib, &format!("order-{}-{}", order.first, order.then), &key);
+    let mut attributes = vec![("id", id.as_str())];
+    attributes.extend(key.into_iter().filter_map(|(name, value)| Some((name, value?))));
     Ok(element("rsc_order", &attributes))
 }
 
@@ -102,7 +125,14 @@ pub fn colocation(cib: &Doc, colocation: &Colocation<'_>) -> anyhow::Result<Doc>
     find(cib, colocation.rsc)?;
     find(cib, colocation.with_rsc)?;
     check_score(colocation.score)?;
-    let id = format!("colocation-{}-{}", colocation.rsc, colocation.with_rsc);
+    let key = [
+        ("rsc", Some(colocation.rsc)),
+        ("with-rsc", Some(colocation.with_rsc)),
+        ("rsc-role", colocation.role),
+        ("with-rsc-role", colocation.with_role),
+    ];
+    let stem = format!("colocation-{}-{}", colocation.rsc, colocation.with_rsc);
+    let id = default_id(cib, &stem, &key);
     let mut attributes = vec![
         ("id", id.as_str()),
         ("rsc", colocation.rsc),

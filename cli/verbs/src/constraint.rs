@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cib_store::Operation;
 use cib_xml::{Doc, Style};
 use clap::{Args, Subcommand, ValueEnum};
 use cli_operator::edit::{each, free_id};
 use cli_operator::resource::find;
 use cli_operator::{constraint, edit, object, relations, text};
+use crm_api::exit;
 use serde::Serialize;
 
 use crate::print_list;
@@ -19,6 +19,23 @@ pub(crate) enum Preference {
     Prefers,
     /// It should not run there
     Avoids,
+}
+
+#[derive(Args)]
+pub(crate) struct Naming {
+    /// The constraint's id (default: made from the names of the resources)
+    #[arg(long, value_parser = parse_id)]
+    id: Option<String>,
+}
+
+fn parse_id(text: &str) -> Result<String, &'static str> {
+    let starts_well = text.starts_with(|c: char| c.is_alphabetic() || c == '_');
+    match starts_well && edit::xml_id(text) == text {
+        true => Ok(text.to_owned()),
+        false => {
+            Err("an id starts with a letter or '_', followed by letters, digits, '-', '_' or '.'")
+        }
+    }
 }
 
 #[derive(Args)]
@@ -44,6 +61,8 @@ pub(crate) struct Order {
     /// Apply the reverse order when stopping
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     symmetrical: bool,
+    #[command(flatten)]
+    naming: Naming,
 }
 
 #[derive(Args)]
@@ -66,6 +85,8 @@ pub(crate) struct Colocation {
     /// Role of the other resource
     #[arg(long, conflicts_with = "set")]
     with_role: Option<String>,
+    #[command(flatten)]
+    naming: Naming,
 }
 
 #[derive(Subcommand)]
@@ -84,6 +105,8 @@ pub(crate) enum Verb {
         /// INFINITY)
         #[arg(long, conflicts_with = "preference")]
         rule: Option<String>,
+        #[command(flatten)]
+        naming: Naming,
     },
     /// Make a resource depend on a ticket
     Ticket {
@@ -97,6 +120,8 @@ pub(crate) enum Verb {
         /// What happens when the ticket is lost: stop, demote, fence or freeze
         #[arg(long)]
         loss_policy: Option<String>,
+        #[command(flatten)]
+        naming: Naming,
     },
     /// Set the order of actions
     Order(Order),
@@ -117,9 +142,10 @@ pub(crate) enum Verb {
 
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
-        Verb::Location { rsc, rule: Some(rule), .. } => session.change_as(&|cib| {
+        Verb::Location { rsc, rule: Some(rule), naming, .. } => session.change_as(&|cib| {
             find(cib, &rsc)?;
-            let id = free_id(cib, &format!("location-{rsc}-rule"));
+            let id = naming.id.clone();
+            let id = id.unwrap_or_else(|| free_id(cib, &format!("location-{rsc}-rule")));
             let rule = text::words_of(&rule)?;
             let mut words = vec![id, rsc.clone(), "rule".to_owned()];
             // Without one, the rule would have no effect.
@@ -130,9 +156,16 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             words.extend(rule);
             object::create(cib, "location", &words)
         }),
-        Verb::Location { rsc, preference, nodes, .. } => session.change_as(&|cib| {
+        Verb::Location { nodes, naming: Naming { id: Some(_) }, .. } if nodes.len() > 1 => {
+            let reason =
+                "--id names one constraint, but each node gets its own: use one command per node";
+            Err(edit::refusal(exit::USAGE, reason))
+        }
+        Verb::Location { rsc, preference, nodes, naming, .. } => session.change_as(&|cib| {
             let preference = preference.unwrap_or(Preference::Prefers);
-            each(cib, &nodes, |cib, text| location(cib, &rsc, preference, text))
+            each(cib, &nodes, |cib, text| {
+                Ok(constraint::create(location(cib, &rsc, preference, text)?, naming.id.as_deref()))
+            })
         }),
         Verb::Order(Order {
             first: Some(first),
@@ -141,6 +174,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             then_action,
             kind,
             symmetrical,
+            naming,
             ..
         }) => {
             let then_action = then_action.as_ref().unwrap_or(&first_action);
@@ -152,12 +186,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 kind: &kind,
                 symmetrical,
             };
-            session
-                .change_as(&|cib| Ok(edit::create("constraints", &constraint::order(cib, &order)?)))
+            session.change_as(&|cib| {
+                Ok(constraint::create(constraint::order(cib, &order)?, naming.id.as_deref()))
+            })
         }
-        Verb::Order(Order { set, kind, symmetrical, .. }) => {
+        Verb::Order(Order { set, kind, symmetrical, naming, .. }) => {
             let options = [format!("kind={kind}"), format!("symmetrical={symmetrical}")];
-            of_sets(session, "order", &options, &set)
+            of_sets(session, "order", &naming, &options, &set)
         }
         Verb::Colocation(Colocation {
             rsc: Some(rsc),
@@ -165,6 +200,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             score,
             role,
             with_role,
+            naming,
             ..
         }) => {
             let colocation = constraint::Colocation {
@@ -175,15 +211,22 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 score: &score,
             };
             session.change_as(&|cib| {
-                Ok(edit::create("constraints", &constraint::colocation(cib, &colocation)?))
+                Ok(constraint::create(
+                    constraint::colocation(cib, &colocation)?,
+                    naming.id.as_deref(),
+                ))
             })
         }
-        Verb::Colocation(Colocation { set, score, .. }) => {
-            of_sets(session, "colocation", &[format!("score={score}")], &set)
+        Verb::Colocation(Colocation { set, score, naming, .. }) => {
+            of_sets(session, "colocation", &naming, &[format!("score={score}")], &set)
         }
-        Verb::Ticket { ticket, rsc, role, loss_policy } => session.change_as(&|cib| {
+        Verb::Ticket { ticket, rsc, role, loss_policy, naming } => session.change_as(&|cib| {
             find(cib, &rsc)?;
-            let mut words = vec![format!("ticket-{ticket}-{rsc}"), ticket.clone(), rsc.clone()];
+            let key =
+                [("ticket", Some(&*ticket)), ("rsc", Some(&*rsc)), ("rsc-role", role.as_deref())];
+            let default = || constraint::default_id(cib, &format!("ticket-{ticket}-{rsc}"), &key);
+            let mut words =
+                vec![naming.id.clone().unwrap_or_else(default), ticket.clone(), rsc.clone()];
             words.extend(role.as_ref().map(|role| format!("rsc-role={role}")));
             words.extend(loss_policy.as_ref().map(|policy| format!("loss-policy={policy}")));
             object::create(cib, "ticket", &words)
@@ -199,11 +242,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 fn of_sets(
     session: &mut Session,
     kind: &str,
+    naming: &Naming,
     options: &[String],
     sets: &[String],
 ) -> anyhow::Result<()> {
     session.change_as(&|cib| {
-        let mut words = vec![free_id(cib, &format!("{kind}-set"))];
+        let mut words =
+            vec![naming.id.clone().unwrap_or_else(|| free_id(cib, &format!("{kind}-set")))];
         words.extend_from_slice(options);
         for set in sets {
             words.push("set".to_owned());
@@ -213,7 +258,7 @@ fn of_sets(
     })
 }
 
-fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow::Result<Operation> {
+fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow::Result<Doc> {
     let (node, score) = text.split_once('=').unwrap_or((text, "INFINITY"));
     constraint::check_score(score)?;
     let score = match (preference, score.strip_prefix('-')) {
@@ -221,7 +266,7 @@ fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow:
         (Preference::Avoids, Some(positive)) => positive.to_owned(),
         (Preference::Avoids, None) => format!("-{score}"),
     };
-    Ok(edit::create("constraints", &constraint::location(cib, rsc, node, &score)?))
+    constraint::location(cib, rsc, node, &score)
 }
 
 #[derive(Serialize)]
