@@ -1,15 +1,23 @@
 //! `crmadmin`: nodes, the DC, and the state of the daemon.
 
+use std::time::{Duration, Instant};
+
 use cib_model::RemoteNode;
-use crm_api::{Request, Response};
+use crm_api::{Info, Pong, Request, Response};
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
 use crate::connect::connect;
+use crate::dates::Date;
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::ask;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
+
+/// How long another node has to answer without `--timeout`, as in Pacemaker.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause before a node that has not answered is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) const OPTIONS: &[Opt] = &[
     opt("status", 'S', Value::Optional, "Print the state of the controller of a node"),
@@ -30,7 +38,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     match given.last_of(&["status", "pacemakerd", "dc_lookup", "nodes"]) {
         Some("nodes") => nodes(given, out),
-        Some("dc_lookup") => dc(out),
+        Some("dc_lookup") => dc(given, out),
         Some("pacemakerd") => daemon(out),
         Some(_) => status(given, out),
         None => Err(ToolError::new(exit::USAGE, "Must specify a command option")),
@@ -80,16 +88,44 @@ fn nodes(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-fn info() -> Result<crm_api::Info, ToolError> {
+fn info() -> Result<Info, ToolError> {
     match ask(&Request::Info)? {
         Response::Info(info) => Ok(*info),
         _ => Err(ToolError::unexpected_response()),
     }
 }
 
-fn dc(out: &mut Out) -> Result<(), ToolError> {
-    let info = info()?;
-    let dc = info.dc.ok_or(ToolError::new(exit::NO_DC, "no DC has been elected yet"))?;
+/// Asks the node that `choose` picks until it answers or the timeout expires. Scripts such as DRBD's fence
+/// handler take an answer as proof that the node is alive, so the local view of the membership is not enough.
+fn ping(given: &Given, choose: impl Fn(&Info) -> Option<String>) -> Result<Pong, ToolError> {
+    let ms = given.get("timeout").map(|text| cib_model::parse_interval_ms(Some(text)));
+    let timeout = ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms.into()));
+    let deadline = Instant::now() + timeout;
+    loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let reason = match choose(&info()?) {
+            Some(node) => match crate::client::connect().and_then(|mut c| c.ping(&node, left)) {
+                Ok(pong) => return Ok(pong),
+                Err(error) if matches!(error.exit_code(), exit::TIMEOUT | crm_api::exit::BUSY) => {
+                    error.to_string()
+                }
+                Err(error) => return Err(ToolError::new(error.exit_code(), error.to_string())),
+            },
+            None => "no DC has been elected".to_owned(),
+        };
+        if Instant::now() + RETRY_PAUSE >= deadline {
+            let text = format!("error: No reply within {} ms: {reason}", timeout.as_millis());
+            return Err(ToolError::new(exit::TIMEOUT, text));
+        }
+        std::thread::sleep(RETRY_PAUSE);
+    }
+}
+
+fn dc(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+    if info()?.dc.is_none() {
+        return Err(ToolError::new(exit::NO_DC, "no DC has been elected yet"));
+    }
+    let dc = ping(given, |info| info.dc.clone())?.node;
     if out.quiet {
         out.line(&dc);
     } else {
@@ -100,20 +136,26 @@ fn dc(out: &mut Out) -> Result<(), ToolError> {
 }
 
 fn daemon(out: &mut Out) -> Result<(), ToolError> {
-    let info = info()?;
-    out.line(&format!("Status of pacemakerd: 'Pacemaker is running' (state {})", info.state));
-    out.xml(Element::new("pacemakerd").attr("sys_from", "pacemakerd").attr("state", "running"));
+    info()?;
+    let now = Date::now().text(true);
+    if out.quiet {
+        out.line("running");
+    } else {
+        out.line(&format!("Status of pacemakerd: 'Pacemaker is running' (last updated {now})"));
+    }
+    let daemon = Element::new("pacemakerd").attr("sys_from", "pacemakerd").attr("state", "running");
+    out.xml(daemon.attr("last_updated", now));
     Ok(())
 }
 
 fn status(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     let info = info()?;
-    let (node, state) = match given.get("status").filter(|node| *node != info.name) {
-        Some(node) => (node, state_of(node, &info)?),
-        None => (info.name.as_str(), info.state.as_str()),
+    let (node, state) = match given.get("status") {
+        Some(node) if !node.eq_ignore_ascii_case(&info.name) => state_of(given, node, &info)?,
+        _ => (info.name, info.state),
     };
     if out.quiet {
-        out.line(state);
+        out.line(&state);
     } else {
         out.line(&format!("Controller on {node} in state {state}: ok"));
     }
@@ -121,13 +163,22 @@ fn status(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// The state of another node's controller. That of the DC follows from the CIB, so that a change
-/// which was acknowledged before is taken into account.
-fn state_of(node: &str, info: &crm_api::Info) -> Result<&'static str, ToolError> {
-    if !info.nodes.iter().any(|(_, name, member)| name == node && *member) {
-        let text = format!("{node} is not a member of the cluster that {} sees", info.name);
+/// The name of another node, and the state of its controller.
+fn state_of(given: &Given, node: &str, info: &Info) -> Result<(String, String), ToolError> {
+    let mut names = info.nodes.iter().map(|(_, name, _)| name);
+    let Some(name) = names.find(|name| name.eq_ignore_ascii_case(node)) else {
+        let text = format!("{node} is not a node of the cluster that {} sees", info.name);
         return Err(ToolError::new(exit::NOHOST, text));
-    }
+    };
+    let state = match ping(given, |_| Some(name.clone()))?.state {
+        Some(state) => state,
+        None => derived_state(name, info)?.to_owned(),
+    };
+    Ok((name.clone(), state))
+}
+
+/// The state of a node whose release does not report it. That of the DC follows from the CIB.
+fn derived_state(node: &str, info: &Info) -> Result<&'static str, ToolError> {
     if info.dc.as_deref() != Some(node) {
         return Ok("S_NOT_DC");
     }

@@ -42,7 +42,8 @@ pub enum Request {
         /// The prefix.
         prefix: String,
     },
-    /// Transient attributes from the attribute manager's memory.
+    /// Transient attributes from the attribute manager's memory. If both name and node are given, and
+    /// the attribute exists without a value for that node, the value is empty.
     QueryAttributes {
         /// Only this attribute.
         name: Option<String>,
@@ -163,6 +164,15 @@ pub enum Request {
         /// How long to wait in milliseconds; the daemon limits it to [`Idle::WAIT_MAX_MS`].
         timeout_ms: u64,
     },
+    /// Ask a member for the state of its controller. Fails with [`exit::TIMEOUT`] if the node is not a
+    /// member, does not answer in time, or the membership changes. Only for daemons that have version
+    /// [`Pong::SINCE`] of this protocol.
+    Ping {
+        /// The node.
+        node: String,
+        /// How long to wait in milliseconds; the daemon limits it to [`Pong::WAIT_MAX_MS`].
+        timeout_ms: u64,
+    },
 }
 
 impl Request {
@@ -232,6 +242,24 @@ pub enum Response {
     Log(Vec<NodeLog>),
     /// Answer to [`Request::AwaitIdle`].
     Idle(Idle),
+    /// Answer to [`Request::Ping`].
+    Pong(Pong),
+}
+
+/// The answer of a node, which it sent after the request was made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pong {
+    /// Its name.
+    pub node: String,
+    /// Its controller's state, such as `S_IDLE`; `None` if an older release does not report it.
+    pub state: Option<String>,
+}
+
+impl Pong {
+    /// The first version of the protocol that has [`Request::Ping`].
+    pub const SINCE: u8 = 4;
+    /// The longest wait for one request. A tool that waits longer repeats the request.
+    pub const WAIT_MAX_MS: u64 = 20_000;
 }
 
 /// The result of waiting for the DC to be idle.

@@ -300,6 +300,11 @@ impl Attributes {
         self.table.get(name)?.values.get(node).map(String::as_str)
     }
 
+    /// Whether the attribute has been set, even if no node has a value for it any more.
+    pub fn exists(&self, name: &str) -> bool {
+        self.table.contains_key(name)
+    }
+
     /// All values as (attribute, node, value).
     pub fn all(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         self.table.iter().flat_map(|(name, attribute)| {

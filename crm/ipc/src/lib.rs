@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod idle;
+mod ping;
 pub mod remote;
 
 use std::io::{self, Read, Write};

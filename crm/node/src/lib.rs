@@ -114,6 +114,7 @@ enum Message {
     },
     Log(node::LogMessage),
     Barrier(node::BarrierMessage),
+    Ping(node::PingMessage),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is

@@ -7,6 +7,7 @@ mod effects;
 mod ending;
 mod log;
 mod names;
+mod ping;
 mod remote;
 mod removal;
 mod secrets;
@@ -30,6 +31,7 @@ use membership_base::{Delivered, Instant, NodeId, View};
 
 use self::barrier::Barrier;
 use self::names::Names;
+use self::ping::Pings;
 use self::remote::Remotes;
 use self::secrets::Secrets;
 use self::voting::Voters;
@@ -38,6 +40,7 @@ use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
 pub(crate) use self::log::LogMessage;
+pub(crate) use self::ping::PingMessage;
 pub(crate) use self::secrets::SecretMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
@@ -108,6 +111,7 @@ pub struct Node {
     /// The latest questions of this node to all members, by the time that they are about.
     asked_logs: BTreeMap<log::Span, log::Asked>,
     barrier: Barrier,
+    pings: Pings,
     /// The node has left the ring and is stopping its resources: see [`Node::end`].
     ending: bool,
     /// The node is leaving because it could not write the CIB.
@@ -175,6 +179,7 @@ impl Node {
             watchdogs: Watchdogs::default(),
             asked_logs: BTreeMap::new(),
             barrier: Barrier::default(),
+            pings: Pings::default(),
             ending: false,
             disk_failed: false,
             effects: VecDeque::new(),
@@ -280,6 +285,7 @@ impl Node {
         // Tools get their answer whatever has become of this node meanwhile.
         self.logs_timeout(now);
         self.barrier_timeout(now);
+        self.pings_timeout(now);
         if self.ending {
             self.executor.handle_timeout(now);
             return self.settle_ending(now);
@@ -308,7 +314,8 @@ impl Node {
 
     /// When [`Node::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let tools = self.logs_deadline().into_iter().chain(self.barrier.deadline()).min();
+        let tools = [self.logs_deadline(), self.barrier.deadline(), self.pings.deadline()];
+        let tools = tools.into_iter().flatten().min();
         if self.ending {
             return self.executor.poll_timeout().into_iter().chain(tools).min();
         }
@@ -482,6 +489,7 @@ impl Node {
         let before = std::mem::replace(&mut self.view, view.clone());
         if (before.id, &before.members) != (view.id, &view.members) {
             self.barrier.view_changed();
+            self.pings_view_changed();
         }
         self.sync_untold = false;
         self.secrets_view_changed();
@@ -583,7 +591,11 @@ impl Node {
                 self.restart_requested(now, (node, incarnation), &reason);
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
-            Ok(Message::Log(message)) => self.log_delivered(sender, message),
+            Ok(Message::Log(message)) => {
+                self.ping_echoed(sender, &message);
+                self.log_delivered(sender, message);
+            }
+            Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
                 let text = format!("a message of node {name} cannot be read: {error}");

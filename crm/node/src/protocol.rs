@@ -8,7 +8,7 @@ use membership_base::Guarantee;
 use postcard::Error;
 
 use crate::Message;
-use crate::node::BarrierMessage;
+use crate::node::{BarrierMessage, PingMessage};
 
 impl Message {
     /// The first version of the protocol with this kind of message, including what is in it.
@@ -16,6 +16,7 @@ impl Message {
         match self {
             Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
             Message::Barrier(_) => BarrierMessage::SINCE,
+            Message::Ping(_) => PingMessage::SINCE,
             _ => 10,
         }
     }
@@ -24,7 +25,11 @@ impl Message {
     pub(crate) fn is_awaited(&self) -> bool {
         !matches!(
             self,
-            Message::History(_) | Message::VotesOnly { .. } | Message::Log(_) | Message::Barrier(_)
+            Message::History(_)
+                | Message::VotesOnly { .. }
+                | Message::Log(_)
+                | Message::Barrier(_)
+                | Message::Ping(_)
         )
     }
 

@@ -1,7 +1,7 @@
 //! Leaves out of answers what a user may not see in the CIB.
 
 use cib_store::acl::AclView;
-use crm_api::Response;
+use crm_api::{Response, exit};
 use crm_fencer::{Record, State};
 
 /// Removes from an answer what the user may not see.
@@ -41,6 +41,10 @@ pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
             info.fenced.clear();
             Response::Info(info)
         }
+        Response::Pong(pong) if !view.sees_node(&pong.node) => Response::Failed {
+            code: exit::NOSUCH,
+            reason: format!("node {} is not known", pong.node),
+        },
         other => other,
     }
 }

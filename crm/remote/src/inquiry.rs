@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, Style};
-use crm_api::{Info, Request, Response, exit};
+use crm_api::{Info, Pong, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_fencer::{OperationId, Record, State};
 use membership_base::{Incarnation, NodeId};
@@ -51,6 +51,8 @@ enum Stage {
     Node(Box<Info>),
     Nodes(Box<Info>),
     Dc(Box<Info>),
+    /// This node is asked for its state.
+    Ping(String),
 }
 
 impl Inquiry {
@@ -126,6 +128,10 @@ impl Inquiry {
             Request::Info => {
                 self.stage = Stage::Node(Box::default());
                 ask_controller(controller::Command::Node { id: 0, name: None })
+            }
+            Request::Ping { node, .. } => {
+                self.stage = Stage::Ping(node.clone());
+                ask_controller(controller::Command::Ping { node: Some(node) })
             }
             _ => refused("only attributes, the CIB and the state of the cluster are within reach"),
         }
@@ -209,6 +215,9 @@ impl Inquiry {
                 self.node = Some(node.name).filter(|name| !name.is_empty());
                 self.stage = Stage::Nodes(info);
                 ask_controller(controller::Command::Nodes)
+            }
+            (Stage::Ping(node), controller::Answer::State { state }) => {
+                Step::Done(Response::Pong(Pong { node, state: Some(state) }))
             }
             (Stage::Nodes(mut info), controller::Answer::Nodes(nodes)) => {
                 let nodes = nodes.into_iter();

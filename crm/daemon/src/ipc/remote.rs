@@ -45,6 +45,7 @@ pub(super) fn serves(request: &Request) -> bool {
             | Request::FencingDevices { .. }
             | Request::Info
             | Request::AwaitIdle { .. }
+            | Request::Ping { .. }
             | Request::Subscribe
     )
 }

@@ -355,8 +355,18 @@ impl Caller {
             return;
         }
         let Response::Info(info) = self.ask(Request::Info).await else { return };
-        let answer = self.answer(&info, request.command);
-        let (reference, to, from) = (request.reference, request.sender, info.name.clone());
+        let (from, answer) = match request.command {
+            controller::Command::Ping { node } => {
+                // Without an answer of that node, the tool times out.
+                let Some(node) = node.or(info.dc) else { return };
+                let ping = Request::Ping { node, timeout_ms: crm_api::Pong::WAIT_MAX_MS };
+                let Response::Pong(pong) = self.ask(ping).await else { return };
+                let state = pong.state.unwrap_or_else(|| "unknown".to_owned());
+                (pong.node, controller::Answer::State { state })
+            }
+            command => (info.name.clone(), self.answer(&info, command)),
+        };
+        let (reference, to) = (request.reference, request.sender);
         self.tell(controller::Reply { reference, to, from, answer }.to_doc()).await;
     }
 
@@ -396,7 +406,8 @@ impl Caller {
             Err(error) => Err(Response::Failed { code: 76, reason: error.to_string() }),
         };
         // The operations that a tool waits for may need turns for their own requests.
-        let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. }))).then_some(turn);
+        let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. } | Request::Ping { .. })))
+            .then_some(turn);
         let mut answers = match request {
             Ok(request) => {
                 let user = self.user(&request);

@@ -45,7 +45,7 @@ impl Node {
             let reason = format!("user {} may not do that, only {who_may} may", who.user);
             return self.fail(id, exit::INSUFFICIENT_PRIVILEGES, &reason);
         }
-        let request = self.localize(request);
+        let request = self.with_known_names(request);
         if !reads(&request) && self.restricts(&who) {
             let question = Question { who, asked: Asked::Act(request) };
             return self.effects.push_back(Effect::Ask { id, question });
@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Sends somebody the part of `response` that he may see.
-    fn show(&mut self, id: u64, who: Who, response: Response) {
+    pub(super) fn show(&mut self, id: u64, who: Who, response: Response) {
         if self.restricts(&who) {
             let question = Question { who, asked: Asked::PartOf(response) };
             self.effects.push_back(Effect::Ask { id, question });
@@ -109,15 +109,7 @@ impl Node {
                 self.reply_when_delivered(id, Response::Done);
             }
             Request::QueryAttributes { name, node } => {
-                let wanted = |have: &str, want: &Option<String>| {
-                    want.as_deref().is_none_or(|want| want == have)
-                };
-                let found = self
-                    .attributes
-                    .all()
-                    .filter(|(n, host, _)| wanted(n, &name) && wanted(host, &node))
-                    .map(|(n, host, value)| (n.to_owned(), host.to_owned(), value.to_owned()))
-                    .collect();
+                let found = self.attribute_values(name, node);
                 self.show(id, who, Response::Attributes(found));
             }
             Request::RefreshAttributes => {
@@ -130,6 +122,14 @@ impl Node {
                     None => who.client,
                 };
                 self.fence_request(now, id, client, (target, action), (timeout_ms, delay_ms));
+            }
+            Request::ConfirmFenced { target } if !self.may_need_fencing(&target) => {
+                let nodes: Vec<&str> = self.setup.nodes.values().map(String::as_str).collect();
+                let reason = format!(
+                    "node {target} is not known, so nothing was confirmed; the nodes are {}",
+                    nodes.join(", ")
+                );
+                self.fail(id, exit::NOSUCH, &reason);
             }
             Request::ConfirmFenced { target } => {
                 let client = format!("{} ({})", who.client, who.user);
@@ -169,6 +169,7 @@ impl Node {
             }
             Request::Log { from_ms, to_ms } => self.ask_for_log(now, id, (from_ms, to_ms)),
             Request::AwaitIdle { timeout_ms } => self.await_idle(now, id, timeout_ms),
+            Request::Ping { node, timeout_ms } => self.ping(now, id, who, node, timeout_ms),
             Request::Shutdown => {
                 self.reply(id, Response::Done);
                 self.shut_down(now);
@@ -193,18 +194,78 @@ impl Node {
         }
     }
 
-    /// Fills in the name of this node where a request about attributes names none.
-    fn localize(&self, mut request: Request) -> Request {
-        let nodes: Vec<&mut String> = match &mut request {
-            Request::UpdateAttributes(updates) => updates.iter_mut().map(|u| &mut u.node).collect(),
-            Request::ClearAttributes { node, .. } => vec![node],
-            Request::QueryAttributes { node: Some(node), .. } => vec![node],
-            _ => Vec::new(),
+    /// The values of one attribute or all, on one node or all: name, node and value.
+    fn attribute_values(
+        &self,
+        name: Option<String>,
+        node: Option<String>,
+    ) -> Vec<(String, String, String)> {
+        let wanted =
+            |have: &str, want: &Option<String>| want.as_deref().is_none_or(|want| want == have);
+        let all = self.attributes.all();
+        let found: Vec<_> = all
+            .filter(|(n, host, _)| wanted(n, &name) && wanted(host, &node))
+            .map(|(n, host, value)| (n.to_owned(), host.to_owned(), value.to_owned()))
+            .collect();
+        match (name, node) {
+            (Some(name), Some(node)) if found.is_empty() && self.attributes.exists(&name) => {
+                vec![(name, node, String::new())]
+            }
+            _ => found,
+        }
+    }
+
+    /// Replaces the node names in a request with those that the machines use. As in Pacemaker, their case
+    /// does not matter, and a request about attributes means this node if it names none or `localhost`.
+    fn with_known_names(&self, mut request: Request) -> Request {
+        let (nodes, may_be_local): (Vec<&mut String>, bool) = match &mut request {
+            Request::UpdateAttributes(updates) => {
+                (updates.iter_mut().map(|update| &mut update.node).collect(), true)
+            }
+            Request::ClearAttributes { node, .. }
+            | Request::QueryAttributes { node: Some(node), .. } => (vec![node], true),
+            Request::Fence { target: node, .. }
+            | Request::ConfirmFenced { target: node }
+            | Request::ClearFencingHistory { target: Some(node) }
+            | Request::FencingDevices { target: Some(node) }
+            | Request::ForgetResource { node: Some(node), .. }
+            | Request::FailResource { node, .. }
+            | Request::Ping { node, .. } => (vec![node], false),
+            _ => (Vec::new(), false),
         };
-        for node in nodes.into_iter().filter(|node| node.is_empty()) {
-            self.name().clone_into(node);
+        for node in nodes {
+            match self.known_name(node) {
+                Some(name) => *node = name,
+                None if may_be_local && (node.is_empty() || node == "localhost") => {
+                    self.name().clone_into(node);
+                }
+                None => {}
+            }
         }
         request
+    }
+
+    /// The configured spelling of the name of a cluster node or remote node.
+    fn known_name(&self, node: &str) -> Option<String> {
+        if node.is_empty() {
+            return None;
+        }
+        // Two names may differ only in case.
+        if self.knows(node) {
+            return Some(node.to_owned());
+        }
+        let remotes = cib_model::remote_nodes(self.cib().root()).map(|remote| remote.name);
+        let mut names = self.setup.nodes.values().cloned().chain(remotes);
+        names.find(|name| name.eq_ignore_ascii_case(node))
+    }
+
+    /// Whether the cluster could be waiting for a fence of this node, which may no longer be configured.
+    fn may_need_fencing(&self, node: &str) -> bool {
+        let root = self.cib().root();
+        let sections = cib_model::section(root, "nodes").into_iter().chain(root.child("status"));
+        self.knows(node)
+            || sections.flat_map(|s| s.children()).any(|known| known.attr("uname") == Some(node))
+            || self.fencer.history().any(|record| record.target == node)
     }
 
     fn fence_request(
@@ -343,6 +404,7 @@ fn reads(request: &Request) -> bool {
             | Request::Info
             | Request::Absences
             | Request::AwaitIdle { .. }
+            | Request::Ping { .. }
     )
 }
 

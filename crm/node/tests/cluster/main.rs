@@ -7,6 +7,7 @@ mod leaving;
 mod log;
 mod names;
 mod removal;
+mod requests;
 mod rules;
 mod secrets;
 mod voting;
@@ -724,7 +725,7 @@ fn no_name_is_the_local_node_in_a_query_as_in_an_update() {
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "ping", "100")]);
     cluster.input(NodeId(3), Input::Client { id: 7, who: who.clone(), request });
     cluster.run(300);
-    for (n, found) in [(3, 1), (2, 0)] {
+    for (n, value) in [(3, "100"), (2, "")] {
         let request =
             Request::QueryAttributes { name: Some("ping".into()), node: Some(String::new()) };
         cluster.input(NodeId(n), Input::Client { id: 8, who: who.clone(), request });
@@ -732,7 +733,7 @@ fn no_name_is_the_local_node_in_a_query_as_in_an_update() {
         let Some((_, Response::Attributes(all))) = cluster.replies.last() else {
             panic!("not attributes: {:?}", cluster.replies.last())
         };
-        assert_eq!(all.len(), found, "node {n}");
+        assert_eq!(*all, [("ping".to_owned(), format!("n{n}"), value.to_owned())]);
     }
 }
 

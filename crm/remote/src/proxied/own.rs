@@ -66,6 +66,7 @@ pub fn from_node(request: Request, node: &str) -> Result<Request, Response> {
         | Request::Info
         | Request::Absences
         | Request::AwaitIdle { .. }
+        | Request::Ping { .. }
         | Request::Readiness
         | Request::Subscribe => request,
         _ => {

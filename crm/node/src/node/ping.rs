@@ -1,0 +1,174 @@
+//! The round trip behind [`crm_api::Request::Ping`].
+//!
+//! Scripts take an answer as proof that a node is alive, so it only counts if the node sent it in reply to
+//! a question that was broadcast after the request arrived. There is one open question per member, however
+//! many tools wait. A new view fails all requests, and the tools repeat them.
+//!
+//! Members of release 0.1.0 do not know these messages. They are asked for an empty part of their log
+//! instead, which proves the same but does not tell their state.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cib_store::Who;
+use crm_api::{Pong, Response, exit};
+use crm_controller::Phase;
+use membership_base::{Instant, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::Node;
+use super::log::{LogMessage, Span};
+use crate::Message;
+
+/// How many requests may wait on one node; further ones are refused.
+const WAITERS_MAX: usize = 1024;
+
+/// Identifies a question in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PingId {
+    view: u64,
+    asker: NodeId,
+    number: u32,
+}
+
+impl PingId {
+    /// A time span that is unique to this question, and empty because it ends before it starts.
+    fn as_span(self) -> Span {
+        (1 << 63 | u64::from(self.number) << 32 | u64::from(self.asker.0), self.view)
+    }
+}
+
+/// The question and its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum PingMessage {
+    Ask { id: PingId, to: NodeId },
+    Answer { id: PingId, state: String },
+}
+
+impl PingMessage {
+    /// The first version of the protocol between nodes that has these messages.
+    pub(crate) const SINCE: u8 = 12;
+}
+
+/// The requests that wait on this node.
+#[derive(Default)]
+pub(super) struct Pings {
+    waiters: Vec<Waiter>,
+    /// The open question to each member.
+    open: BTreeMap<NodeId, PingId>,
+    count: u32,
+}
+
+struct Waiter {
+    client: u64,
+    who: Who,
+    node: NodeId,
+    name: String,
+    until: Instant,
+    /// The open question was sent after the request arrived.
+    asked: bool,
+}
+
+impl Pings {
+    /// When [`Node::pings_timeout`] has to be called.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.waiters.iter().map(|waiter| waiter.until).min()
+    }
+}
+
+impl Node {
+    pub(super) fn ping(&mut self, now: Instant, client: u64, who: Who, name: String, ms: u64) {
+        let Some((&node, _)) = self.setup.nodes.iter().find(|(_, known)| **known == name) else {
+            return self.fail(client, exit::NOSUCH, &format!("node {name} is not known"));
+        };
+        if node == self.setup.local {
+            let pong = Pong { node: name, state: Some(self.reported_state()) };
+            return self.show(client, who, Response::Pong(pong));
+        }
+        if !self.view.members.contains(&node) {
+            return self.fail(client, exit::TIMEOUT, &format!("{name} is not a member"));
+        }
+        if self.pings.waiters.len() >= WAITERS_MAX {
+            let reason = "too many tools are waiting for other nodes; try again in a moment";
+            return self.fail(client, exit::BUSY, reason);
+        }
+        let until = now + Duration::from_millis(ms.min(Pong::WAIT_MAX_MS));
+        self.pings.waiters.push(Waiter { client, who, node, name, until, asked: false });
+        self.ask_if_due(node);
+    }
+
+    /// A DC that still has changes to write or results to hear of is about to plan again.
+    fn reported_state(&self) -> String {
+        let phase = match self.controller.phase() {
+            Phase::DcIdle if !self.is_flushed() || !self.controller.is_idle() => Phase::DcPlanning,
+            phase => phase,
+        };
+        phase.name().to_owned()
+    }
+
+    fn ask_if_due(&mut self, to: NodeId) {
+        let pings = &mut self.pings;
+        if pings.open.contains_key(&to) || pings.waiters.iter().all(|waiter| waiter.node != to) {
+            return;
+        }
+        pings.count = pings.count.wrapping_add(1);
+        let id = PingId { view: self.view.id, asker: self.setup.local, number: pings.count };
+        pings.open.insert(to, id);
+        pings.waiters.iter_mut().filter(|w| w.node == to).for_each(|waiter| waiter.asked = true);
+        self.send(match self.view.version >= PingMessage::SINCE {
+            true => Message::Ping(PingMessage::Ask { id, to }),
+            false => Message::Log(LogMessage::Ask(id.as_span())),
+        });
+    }
+
+    pub(super) fn ping_delivered(&mut self, sender: NodeId, message: PingMessage) {
+        match message {
+            PingMessage::Ask { id, to } if to == self.setup.local => {
+                self.send(Message::Ping(PingMessage::Answer { id, state: self.reported_state() }));
+            }
+            PingMessage::Answer { id, state } if self.pings.open.get(&sender) == Some(&id) => {
+                self.ping_answered(sender, Some(state));
+            }
+            PingMessage::Ask { .. } | PingMessage::Answer { .. } => {}
+        }
+    }
+
+    /// A member has sent a part of its log, which may be the answer of an older release.
+    pub(super) fn ping_echoed(&mut self, sender: NodeId, message: &LogMessage) {
+        if let LogMessage::Tell(span, _) = message
+            && self.pings.open.get(&sender).is_some_and(|id| id.as_span() == *span)
+        {
+            let state = match self.dc() {
+                Some(dc) if dc == sender => None,
+                Some(_) => Some(Phase::Member),
+                None => Some(Phase::Joining),
+            };
+            self.ping_answered(sender, state.map(|phase| phase.name().to_owned()));
+        }
+    }
+
+    fn ping_answered(&mut self, node: NodeId, state: Option<String>) {
+        self.pings.open.remove(&node);
+        let answered = self.pings.waiters.extract_if(.., |w| w.node == node && w.asked);
+        for Waiter { client, who, name, .. } in answered.collect::<Vec<_>>() {
+            self.show(client, who, Response::Pong(Pong { node: name, state: state.clone() }));
+        }
+        self.ask_if_due(node);
+    }
+
+    pub(super) fn pings_view_changed(&mut self) {
+        self.pings.open.clear();
+        self.fail_pings(|_| true);
+    }
+
+    pub(super) fn pings_timeout(&mut self, now: Instant) {
+        self.fail_pings(|waiter| waiter.until <= now);
+    }
+
+    fn fail_pings(&mut self, is_due: impl Fn(&Waiter) -> bool) {
+        let due: Vec<Waiter> = self.pings.waiters.extract_if(.., |waiter| is_due(waiter)).collect();
+        for Waiter { client, name, .. } in due {
+            self.fail(client, exit::TIMEOUT, &format!("{name} has not answered"));
+        }
+    }
+}
