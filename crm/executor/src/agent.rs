@@ -5,7 +5,13 @@ use crate::Agent;
 impl Agent {
     /// Why no node can ever call the agent: its name does not lead to a file. Such an agent counts as
     /// not installed.
+    ///
+    /// Fence agents are left to the code that runs them, so that a device has the same rule for its name
+    /// as a resource and when it fences.
     pub fn flaw(&self) -> Option<String> {
+        if self.class == "stonith" {
+            return None;
+        }
         let names = [Some(&self.class), self.provider.as_ref(), Some(&self.name)];
         let impossible = names.into_iter().flatten().find(|name| !self.is_possible(name))?;
         Some(format!("{self} cannot be an agent: '{impossible}' is not a possible name"))
@@ -74,6 +80,7 @@ mod tests {
             "systemd:dev-disk\\x2dby",
             "lsb:foo.sh",
             "stonith:fence_ipmilan",
+            "stonith:external/sbd",
         ] {
             assert_eq!(flaw(spec), None, "{spec}");
         }

@@ -213,6 +213,7 @@ fn pcs_and_crm_use_the_disks() {
     // As `crm cluster init sbd` configures it: the disks are those in SBD_DEVICE.
     sh("crm configure primitive stonith-sbd stonith:external/sbd");
     cluster.settle();
+    assert!(sh("crm_resource --locate -r stonith-sbd").contains("is running on"));
     cluster.sh("node3", "touch /run/before").unwrap();
     cluster.must("node1", "stonith fence node3");
     cluster.wait("the host is reset", || cluster.sh("node3", "test ! -e /run/before").is_ok());
