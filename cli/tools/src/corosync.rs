@@ -207,27 +207,30 @@ fn cfg(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     }
     out.line(&format!("Local node ID {}, transport knet", all.local.0));
     if given.has("nodes") {
-        let mut peers: Vec<u32> =
-            all.links.iter().flat_map(|l| l.2.iter().map(|p| p.0.0)).collect();
-        peers.sort_unstable();
-        peers.dedup();
-        for peer in peers.into_iter().filter(|p| *p != all.local.0) {
-            let on = |l: &&(u32, String, Vec<_>)| -> bool { !l.2.is_empty() };
-            let state = |link: &(u32, String, Vec<(NodeId, bool)>)| {
-                link.2.iter().any(|(id, up)| id.0 == peer && *up)
-            };
-            let reached = all.links.iter().any(state);
-            let word = if reached { "reachable" } else { "unreachable" };
-            out.line(&format!("nodeid: {peer} {word}"));
-            for link in all.links.iter().filter(on) {
-                let word = if state(link) { "connected" } else { "disconnected" };
-                out.line(&format!("   LINK: {} udp ({}) enabled {word}", link.0, link.1));
-            }
-            out.line("");
-        }
+        reachable_nodes(&all).iter().for_each(|line| out.line(line));
         return Ok(exit::OK);
     }
     links(given, &all, out)
+}
+
+/// The lines of `-n`. As in Corosync, a node that no link reaches is left out.
+fn reachable_nodes(all: &Membership) -> Vec<String> {
+    let mut lines = Vec::new();
+    for peer in all.health.peers.iter().filter(|peer| peer.links.iter().any(|link| link.up)) {
+        lines.push(format!("nodeid: {} reachable", peer.node));
+        for (number, local, _) in &all.links {
+            let Some(link) = peer.links.iter().find(|link| u32::from(link.link) == *number) else {
+                continue;
+            };
+            let connected = if link.up { " connected" } else { "" };
+            let (remote, mtu) = (&link.address, link.mtu.unwrap_or(0));
+            lines.push(format!(
+                "   LINK: {number} udp ({local}->{remote}) enabled{connected} mtu: {mtu}"
+            ));
+        }
+        lines.push(String::new());
+    }
+    lines
 }
 
 /// `crm` has all nodes do this at the same moment, and takes a refusal for a failure.
@@ -275,8 +278,42 @@ fn links(given: &Given, all: &Membership, out: &mut Out) -> Result<i32, ToolErro
                 (_, true) => "connected",
                 (_, false) => "disconnected",
             };
-            out.line(&format!("\t\tnodeid:\t{:>3}:\t{word}", id.0));
+            out.line(&format!("\t\tnodeid: {:>10}:\t{word}", id.0));
         }
     }
     Ok(if faulty && given.has("brief") { exit::ERROR } else { exit::OK })
+}
+
+#[cfg(test)]
+mod tests {
+    use crm_api::{LinkHealth, PeerHealth};
+
+    use super::*;
+
+    #[test]
+    fn reachable_nodes_are_listed_with_both_addresses_and_the_mtu() {
+        let peer = |node: u32, up: [bool; 2]| {
+            let link = |link: u8| LinkHealth {
+                link,
+                address: format!("10.{link}.0.{node}"),
+                up: up[usize::from(link)],
+                latency_us: None,
+                lost_per_mille: 0,
+                mtu: Some(1500),
+                used: false,
+            };
+            let (name, state) = (String::new(), String::new());
+            PeerHealth { node: NodeId(node), name, state, for_ms: 0, links: vec![link(1), link(0)] }
+        };
+        let links = (0..2).map(|link| (link, format!("10.{link}.0.1"), Vec::new())).collect();
+        let mut all = Membership { links, ..Membership::default() };
+        all.health.peers = vec![peer(2, [true, false]), peer(3, [false, false])];
+        let expected = [
+            "nodeid: 2 reachable",
+            "   LINK: 0 udp (10.0.0.1->10.0.0.2) enabled connected mtu: 1500",
+            "   LINK: 1 udp (10.1.0.1->10.1.0.2) enabled mtu: 1500",
+            "",
+        ];
+        assert_eq!(reachable_nodes(&all), expected);
+    }
 }

@@ -221,7 +221,7 @@ impl Report<'_> {
             ("quorum.txt", "corosync-quorumtool", &["-s"]),
             ("links.txt", "corosync-cfgtool", &["-s"]),
             ("cmap.txt", "corosync-cmapctl", &[]),
-            ("fencing.txt", "stonith_admin", &["-H", "*"]),
+            ("fencing.txt", "stonith_admin", &["-H", "*", "-V"]),
         ] {
             put(name, &own(tool, args))?;
         }

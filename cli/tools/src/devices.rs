@@ -51,16 +51,22 @@ pub(crate) fn installed() -> Vec<String> {
 }
 
 pub(crate) fn list_installed(out: &mut Out) -> Result<(), ToolError> {
-    let names = installed();
-    let mut xml = Element::new("list").attr("name", "Installed fence devices");
-    for name in &names {
-        out.line(&format!(" {name}"));
-        xml.push(Element::new("item").text(name));
-    }
-    let plural = if names.len() == 1 { "" } else { "s" };
-    out.line(&format!("{} fence device{plural} found", names.len()));
-    out.xml(xml.attr("count", names.len()));
+    print_devices("installed fence devices", &installed(), out);
     Ok(())
+}
+
+/// Prints devices or agents; `title` names the list in XML.
+pub(crate) fn print_devices(title: &str, names: &[String], out: &mut Out) {
+    let mut xml = Element::new("list").attr("name", title).attr("count", names.len());
+    for name in names {
+        out.line(name);
+        xml.push(Element::new("item").attr("name", "device").text(name));
+    }
+    if !out.quiet {
+        let plural = if names.len() == 1 { "" } else { "s" };
+        out.line(&format!("{} fence device{plural} found", names.len()));
+    }
+    out.xml(xml);
 }
 
 pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
@@ -267,9 +273,9 @@ pub(crate) fn list_targets(id: &str, out: &mut Out) -> Result<(), ToolError> {
             return Err(ToolError::new(exit::ERROR, text));
         }
     };
-    let mut xml = Element::new("list").attr("name", "Fence Targets");
+    let mut xml = Element::new("list").attr("name", "fence targets");
     for name in &names {
-        out.line(&format!(" {name}"));
+        out.line(name);
         xml.push(Element::new("item").text(name));
     }
     let plural = if names.len() == 1 { "" } else { "s" };

@@ -18,7 +18,7 @@ use crm_scheduler::{PlanFlags, schedule_model};
 use crate::cib::Cib;
 use crate::dates::Date;
 
-pub(crate) use fencing::{Fencing, event_xml};
+pub(crate) use fencing::Fencing;
 pub(crate) use ops::status_text;
 
 /// A cluster at one moment.

@@ -6,19 +6,24 @@ use crm_fencer::{Record, State};
 use crm_ipc::FENCER;
 
 use crate::args::{Given, Opt, flag, value};
+use crate::dates::Date;
 use crate::devices;
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::{ask_alone, ask_part};
 use crate::output::{Element, Out};
-use crate::show::{event_xml, time_text};
+use crate::show::{Fencing, time_text};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value("reboot", 'B', "Reboot a node"),
     value("fence", 'F', "Switch a node off"),
     value("unfence", 'U', "Switch a node on"),
     value("confirm", 'C', "Confirm that a node is down"),
-    value("history", 'H', "Show the fencing history of a node, * for all"),
+    value(
+        "history",
+        'H',
+        "Show the last fence of a node (* for any); with --verbose, its whole history",
+    ),
     value("last", 'h', "Show when a node was last fenced, with --quiet in seconds since 1970"),
     flag("cleanup", 'c', "With --history: delete it"),
     flag("broadcast", 'b', "With --history: ask all nodes")
@@ -81,9 +86,9 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     };
     let target = given.get(command).unwrap_or_default().to_string();
     match command {
-        "reboot" => fence(given, target, "reboot", out),
-        "fence" => fence(given, target, "off", out),
-        "unfence" => fence(given, target, "on", out),
+        "reboot" => fence(given, target, "reboot"),
+        "fence" => fence(given, target, "off"),
+        "unfence" => fence(given, target, "on"),
         "confirm" => {
             ask(&Request::ConfirmFenced { target: target.clone() })?;
             out.line(&format!("Confirmed that node {target} is down"));
@@ -91,7 +96,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         }
         "history" | "last" => {
             let target = if given.has("as-node-id") { name_of(target)? } else { target };
-            history(given, command, &target, out)
+            if command == "last" { last(&target, out) } else { history(given, &target, out) }
         }
         "list-installed" => devices::list_installed(out),
         "list-targets" => devices::list_targets(&target, out),
@@ -159,7 +164,7 @@ fn ask(request: &Request) -> Result<Response, ToolError> {
     ask_part(FENCER, request)
 }
 
-fn fence(given: &Given, target: String, action: &str, out: &mut Out) -> Result<(), ToolError> {
+fn fence(given: &Given, target: String, action: &str) -> Result<(), ToolError> {
     if let Some(tolerance) = given.get("tolerance") {
         let within_s = u64::from(cib_model::parse_interval_ms(Some(tolerance))) / 1000;
         if was_fenced(&target, action, within_s)? {
@@ -167,14 +172,12 @@ fn fence(given: &Given, target: String, action: &str, out: &mut Out) -> Result<(
         }
     }
     ask(&Request::Fence {
-        target: target.clone(),
+        target,
         action: action.to_owned(),
         timeout_ms: timeout_ms(given),
         delay_ms: delay_ms(given)?,
         tag: given.get("tag").map(str::to_owned),
     })?;
-    let action = Element::new("last-fenced").attr("target", target).attr("action", action);
-    out.xml(action.attr("status", "success"));
     Ok(())
 }
 
@@ -193,14 +196,10 @@ fn delay_ms(given: &Given) -> Result<Option<u64>, ToolError> {
 
 /// Whether it ended within the last few seconds.
 fn was_fenced(target: &str, action: &str, within_s: u64) -> Result<bool, ToolError> {
-    let Response::Fencing(all) = ask(&Request::FencingHistory)? else {
-        return Err(ToolError::unexpected_response());
-    };
-    let since = u64::try_from(crate::dates::Date::now().epoch()).unwrap_or(0);
+    let all = records(Some(target))?;
+    let since = u64::try_from(Date::now().epoch()).unwrap_or(0);
     let since = since.saturating_sub(within_s);
-    Ok(all.iter().any(|(r, at)| {
-        r.target == target && r.action == action && r.state == State::Done && *at >= since
-    }))
+    Ok(all.iter().any(|(r, at)| r.action == action && r.state == State::Done && *at >= since))
 }
 
 /// The name of the node with this id.
@@ -217,73 +216,53 @@ fn registered(target: Option<String>, out: &mut Out) -> Result<(), ToolError> {
     let Response::Devices(list) = ask(&Request::FencingDevices { target })? else {
         return Err(ToolError::unexpected_response());
     };
-    let mut xml = Element::new("list").attr("name", "Registered fence devices");
-    for device in &list {
-        out.line(&format!(" {device}"));
-        xml.push(Element::new("item").text(device));
-    }
-    let plural = if list.len() == 1 { "" } else { "s" };
-    if list.is_empty() {
-        out.line("No fence devices found");
-    } else {
-        out.line(&format!("{} fence device{plural} found", list.len()));
-    }
-    out.xml(xml.attr("count", list.len()));
+    devices::print_devices("registered fence devices", &list, out);
     Ok(())
 }
 
-fn history(given: &Given, command: &str, target: &str, out: &mut Out) -> Result<(), ToolError> {
-    let everybody = target.is_empty() || target == "*";
-    if command == "history" && given.has("cleanup") {
-        let target = (!everybody).then(|| target.to_string());
-        ask(&Request::ClearFencingHistory { target })?;
-        return Ok(());
-    }
+/// The history of a node, or of all, with the latest entry last.
+fn records(target: Option<&str>) -> Result<Vec<(Record, u64)>, ToolError> {
     let Response::Fencing(mut all) = ask(&Request::FencingHistory)? else {
         return Err(ToolError::unexpected_response());
     };
-    all.retain(|(record, _)| everybody || record.target == target);
-    if command == "last" {
-        let last = all.iter().rev().find(|(r, _)| matches!(r.state, State::Done));
-        let when = last.map_or(0, |(_, at)| *at);
-        if out.quiet {
-            out.line(&when.to_string());
-        } else if last.is_some() {
-            out.line(&format!("Node {target} last fenced at: {}", time_text(when as i64)));
-        } else {
-            out.line(&format!("Node {target} has never been fenced"));
+    all.retain(|(record, _)| target.is_none_or(|name| record.target.eq_ignore_ascii_case(name)));
+    Ok(all)
+}
+
+/// The node that an argument names; `None` for all.
+fn named(target: &str) -> Option<&str> {
+    Some(target).filter(|target| !matches!(*target, "" | "*"))
+}
+
+fn history(given: &Given, target: &str, out: &mut Out) -> Result<(), ToolError> {
+    if given.has("cleanup") {
+        if !out.quiet {
+            out.line(&format!("cleaning up fencing-history for node {target}"));
         }
-        let element = Element::new("last-fenced").attr("target", target);
-        out.xml(element.attr("when", when));
-        return Ok(());
+        let target = named(target).map(str::to_owned);
+        return ask(&Request::ClearFencingHistory { target }).map(drop);
     }
-    let mut xml = Element::new("fence_history").attr("target", target);
-    for (record, at) in all.iter().rev() {
-        out.line(&describe(record, *at));
-        xml.push(event_xml(record, *at));
+    let mut all = records(named(target))?;
+    let full = out.verbose > 0 && !out.quiet;
+    if !full {
+        all =
+            all.into_iter().rfind(|(record, _)| record.state == State::Done).into_iter().collect();
     }
-    let plural = if all.len() == 1 { "" } else { "s" };
-    out.line(&format!("{} event{plural} found", all.len()));
-    out.xml(xml);
+    Fencing::new(all, full).print_all(out);
     Ok(())
 }
 
-fn describe(record: &Record, at: u64) -> String {
-    let Record { target, action, client, executor, .. } = record;
-    let by = executor.as_ref().map(|e| format!("{e} ")).unwrap_or_default();
-    let at = time_text(at as i64);
-    let verb = match action.as_str() {
-        "off" => "turn off".to_string(),
-        "on" => "turn on".to_string(),
-        other => other.to_string(),
-    };
-    match &record.state {
-        State::Done => {
-            format!("{by}was able to {verb} node {target} on behalf of {client} at {at}")
-        }
-        State::Failed(why) => format!(
-            "{by}was not able to {verb} node {target} on behalf of {client} at {at} ({why})"
-        ),
-        _ => format!("{client} wishes to {verb} node {target}, begun at {at}"),
+fn last(target: &str, out: &mut Out) -> Result<(), ToolError> {
+    let last = records(named(target))?.into_iter().rfind(|(r, _)| r.state == State::Done);
+    let when = last.map(|(_, at)| i64::try_from(at).unwrap_or(0));
+    out.line(&match when {
+        _ if out.quiet => when.unwrap_or(0).to_string(),
+        Some(when) => format!("Node {target} last fenced at: {}", time_text(when)),
+        None => format!("Node {target} has never been fenced"),
+    });
+    if let Some(when) = when {
+        let element = Element::new("last-fenced").attr("target", target);
+        out.xml(element.attr("when", Date::local(when).text(true)));
     }
+    Ok(())
 }

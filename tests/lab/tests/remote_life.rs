@@ -193,7 +193,7 @@ impl Site {
         assert!(cluster.fenced(began).contains(FAR), "the tool waits for the fence");
         self.wait_far("it has booted");
         let told = cluster.sh(FAR, &format!("stonith_admin --history {FAR}")).unwrap();
-        assert!(told.contains(&format!("reboot node {FAR} on behalf of stonith_admin")), "{told}");
+        assert!(told.contains(&format!("reboot of {FAR} successful")), "{told}");
     }
 
     /// Its daemon hangs, while its host still answers. Then the network drops everything, so that neither side is

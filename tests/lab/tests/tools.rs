@@ -218,7 +218,10 @@ fn tools_for_members_and_fencing_support_all_queries() {
     tools.refuses("corosync-quorumtool -v 2 -n 1", "corosync.conf");
     tools.says("corosync-cfgtool -s", &["LINK ID 0", "connected"]);
     tools.says("corosync-cfgtool -b -s -i 0", &["status\t= n3"]);
-    tools.says("corosync-cfgtool -n", &["nodeid: 2 reachable"]);
+    tools.says(
+        "corosync-cfgtool -n",
+        &["nodeid: 2 reachable", "(10.77.0.1->10.77.0.2) enabled connected mtu: "],
+    );
     tools.says("corosync-cfgtool -a 2", &["10.77.0.2"]);
     tools.says("corosync-cfgtool -R", &["Done"]);
     tools.says("corosync-cmapctl", &["totem.cluster_name (str) = lab", "nodelist.node.0.nodeid"]);
@@ -266,7 +269,9 @@ fn tools_for_members_and_fencing_support_all_queries() {
     tools.0.wait_formed();
     tools.0.settle();
     tools.says("stonith_admin -B node2 --tolerance 10m", &[]);
-    tools.says("stonith_admin -H node2 -V", &["1 event found"]);
+    tools.says("stonith_admin -H NODE2 -V", &["reboot of node2 successful: ", "1 event found"]);
+    tools.says("stonith_admin -H node2 --output-as=xml", &["<list name=\"fencing history\""]);
+    tools.refuses("stonith_admin --confirm nowhere", "nothing was confirmed");
     tools.says("stonith_admin -h 2 -n", &["Node node2 last fenced at"]);
     tools.says("crm_mon -s", &["CLUSTER OK: 2 nodes online, 2 resource instances configured"]);
     // The lock manager asks twice about the same loss, and the node is fenced once.

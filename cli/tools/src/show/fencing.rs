@@ -1,13 +1,14 @@
-//! The fencing history as `crm_mon` shows it.
+//! The fencing history as `crm_mon` and `stonith_admin` show it.
 //!
 //! Source: crm_mon(8), "--fence-history".
 
 use crm_fencer::{Record, State};
 
-use super::{Report, Section, time_text};
+use super::{Report, Section};
+use crate::dates::Date;
 use crate::output::{Element, Out};
 
-/// Fencing operations with the times of their last change, the latest first.
+/// Fencing operations with the times of their last change: pending ones first, then the latest.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fencing {
     events: Vec<(Record, u64)>,
@@ -27,75 +28,107 @@ impl Fencing {
                 shown.push((record, at));
             }
         }
+        shown.sort_by_key(|(record, _)| record.state != State::Pending);
         Fencing { events: shown, full }
     }
 
-    pub(super) fn print_failed(&self, out: &mut Out) {
-        self.list("Failed Fencing Actions", &["failed"], out);
+    pub(super) fn print_failed(&self, report: &Report, out: &mut Out) {
+        self.list("Failed Fencing Actions", &["failed"], report, out);
     }
 
     /// Successful operations and those in progress, as the report wants them.
     pub(super) fn print_others(&self, report: &Report, out: &mut Out) {
         match (report.has(Section::FencingDone), report.has(Section::FencingPending)) {
-            (true, true) => self.list("Fencing History", &["success", "pending"], out),
-            (true, false) => self.list("Fencing History", &["success"], out),
-            (false, true) => self.list("Pending Fencing Actions", &["pending"], out),
+            (true, true) => self.list("Fencing History", &["success", "pending"], report, out),
+            (true, false) => self.list("Fencing History", &["success"], report, out),
+            (false, true) => self.list("Pending Fencing Actions", &["pending"], report, out),
             (false, false) => {}
         }
     }
 
-    fn list(&self, title: &str, wanted: &[&str], out: &mut Out) {
-        let shown = self.events.iter().enumerate();
-        let mut shown = shown.filter(|(_, (r, _))| wanted.contains(&status(r))).peekable();
+    fn list(&self, title: &str, wanted: &[&str], report: &Report, out: &mut Out) {
+        let is_shown = |r: &Record| wanted.contains(&status(r)) && report.nodes.has_node(&r.target);
+        let mut shown = self.events.iter().enumerate().filter(|(_, (r, _))| is_shown(r)).peekable();
         if shown.peek().is_none() {
             return;
         }
         out.spacer();
         out.open(title);
-        shown.for_each(|(ix, _)| out.item(&self.line(ix)));
+        shown.for_each(|(ix, _)| out.item(&self.line(ix, report.show.detail)));
         out.close();
     }
 
-    fn line(&self, ix: usize) -> String {
+    /// Prints all operations as `stonith_admin --history` does.
+    pub(crate) fn print_all(&self, out: &mut Out) {
+        let count = self.events.len();
+        let mut list = Element::new("list").attr("name", "fencing history").attr("count", count);
+        for (ix, (record, at)) in self.events.iter().enumerate() {
+            out.line(&if out.quiet { at.to_string() } else { self.line(ix, true) });
+            list.push(event_xml(record, *at));
+        }
+        if !out.quiet {
+            out.line(&format!("{count} event{} found", if count == 1 { "" } else { "s" }));
+        }
+        out.xml(list);
+    }
+
+    fn line(&self, ix: usize, detail: bool) -> String {
         let (record, at) = &self.events[ix];
-        let Record { target, action, client, .. } = record;
-        let action = match action.as_str() {
+        let Record { target, client, .. } = record;
+        let action = match record.action.as_str() {
             "on" => "unfencing",
             "off" => "turning off",
             other => other,
         };
-        let (by, origin) = (record.executor.as_deref().unwrap_or(""), &record.id.asked_by);
-        let who = format!("client={client}, origin={origin}");
-        let at = time_text(i64::try_from(*at).unwrap_or(0));
-        match &record.state {
-            State::Pending => format!("{action} of {target} pending: {who}"),
-            State::Done => {
-                let when = if self.full { "completed" } else { "last-successful" };
-                format!("{action} of {target} successful: delegate={by}, {who}, {when}='{at}'")
-            }
-            State::Failed(reason) => {
-                let when = if self.full { "completed" } else { "last-failed" };
-                let mut later = self.events[..ix].iter().map(|(later, _)| later);
-                let succeeded = later.any(|later| {
-                    later.state == State::Done
-                        && (&later.target, &later.action) == (&record.target, &record.action)
-                });
-                let after = if succeeded { " (a later attempt succeeded)" } else { "" };
-                format!(
-                    "{action} of {target} failed ({reason}): delegate={by}, {who}, \
-                     {when}='{at}'{after}"
-                )
-            }
-        }
+        let (state, latest) = match &record.state {
+            State::Pending => ("pending".to_owned(), None),
+            State::Done => ("successful".to_owned(), Some("last-successful")),
+            State::Failed(reason) => (format!("failed ({reason})"), Some("last-failed")),
+        };
+        let (origin, at) = (&record.id.asked_by, completed_text(*at));
+        let by = record.executor.as_ref().filter(|_| latest.is_some());
+        let text = if detail {
+            let by = by.map(|by| format!("delegate={by}, ")).unwrap_or_default();
+            let label = latest.map(|latest| if self.full { "completed" } else { latest });
+            let when = label.map(|label| format!(", {label}='{at}'")).unwrap_or_default();
+            format!("{state}: {by}client={client}, origin={origin}{when}")
+        } else {
+            let by = by.map(|by| format!("by {by} ")).unwrap_or_default();
+            let last = if self.full { "" } else { "last " };
+            let when = latest.map(|_| format!(" at {at}")).unwrap_or_default();
+            format!("{by}for {client}@{origin} {last}{state}{when}")
+        };
+        let later = self.later_success(ix);
+        let later = later.map(|by| format!(" (a later attempt from {by} succeeded)"));
+        format!("{action} of {target} {text}{}", later.unwrap_or_default())
     }
 
-    /// The operations in the sections of the report.
-    pub(super) fn xml(&self, report: &Report) -> Element {
-        let mut out = Element::new("fence_history").attr("status", 0);
-        let shown = self.events.iter().filter(|(record, _)| report.has(section(record)));
-        shown.for_each(|(record, at)| out.push(event_xml(record, *at)));
-        out
+    /// If this operation has failed: the node that has done the same since.
+    fn later_success(&self, ix: usize) -> Option<&str> {
+        let (failed, _) = self.events.get(ix).filter(|(r, _)| status(r) == "failed")?;
+        let (success, _) = self.events[..ix].iter().find(|(later, _)| {
+            later.state == State::Done
+                && (&later.target, &later.action) == (&failed.target, &failed.action)
+        })?;
+        Some(success.executor.as_deref().unwrap_or("some node"))
     }
+
+    /// The operations in the sections of the report, if there are any.
+    pub(super) fn xml(&self, report: &Report) -> Option<Element> {
+        let mut out = Element::new("fence_history");
+        let is_shown = |r: &Record| report.has(section(r)) && report.nodes.has_node(&r.target);
+        let shown = self.events.iter().filter(|(record, _)| is_shown(record));
+        shown.for_each(|(record, at)| out.push(event_xml(record, *at)));
+        Some(out).filter(|out| !out.is_empty())
+    }
+}
+
+/// The local time with its zone. Parsers expect Pacemaker's microseconds, which the history does not have.
+fn completed_text(at: u64) -> String {
+    let mut text = Date::local(i64::try_from(at).unwrap_or(0)).text(true);
+    let seconds_end = text.find(':').map_or(text.len(), |colon| colon + ":MM:SS".len());
+    text.insert_str(seconds_end, ".000000");
+    text
 }
 
 fn status(record: &Record) -> &'static str {
@@ -115,7 +148,7 @@ fn section(record: &Record) -> Section {
 }
 
 /// One operation; `at` is when it ended.
-pub(crate) fn event_xml(record: &Record, at: u64) -> Element {
+fn event_xml(record: &Record, at: u64) -> Element {
     let reason = match &record.state {
         State::Failed(reason) => Some(reason),
         State::Done | State::Pending => None,
@@ -129,9 +162,10 @@ pub(crate) fn event_xml(record: &Record, at: u64) -> Element {
         .attr("origin", &record.id.asked_by)
         .attr("status", status(record))
         .maybe("exit-reason", reason)
-        .maybe("device", record.device.as_ref())
+        // Pacemaker's number for an operation that is being executed.
+        .maybe("extended-status", (!ended).then_some(1))
         .maybe("delegate", record.executor.as_ref())
-        .maybe("completed", ended.then(|| time_text(i64::try_from(at).unwrap_or(0))))
+        .maybe("completed", ended.then(|| completed_text(at)))
 }
 
 #[cfg(test)]
@@ -173,28 +207,51 @@ mod tests {
             record("reboot", State::Done, 3),
             record("off", State::Pending, 4),
         ];
-        let lines = |full| {
+        let lines = |full, detail| {
             let shown = Fencing::new(events.clone(), full);
-            (0..shown.events.len()).map(|ix| shown.line(ix)).collect::<Vec<_>>()
+            let lines = (0..shown.events.len()).map(|ix| shown.line(ix, detail));
+            let with_marks = |line: String| {
+                line.replace(&completed_text(2), "T2").replace(&completed_text(3), "T3")
+            };
+            lines.map(with_marks).collect::<Vec<_>>()
         };
-        let at = |seconds| time_text(seconds);
         assert_eq!(
-            lines(false),
+            lines(false, true),
             [
-                "turning off of n3 pending: client=controller, origin=n1".to_owned(),
-                format!(
-                    "reboot of n3 successful: delegate=n2, client=controller, origin=n1, \
-                     last-successful='{}'",
-                    at(3)
-                ),
-                format!(
-                    "reboot of n3 failed (no answer): delegate=n2, client=controller, origin=n1, \
-                     last-failed='{}' (a later attempt succeeded)",
-                    at(2)
-                ),
+                "turning off of n3 pending: client=controller, origin=n1",
+                "reboot of n3 successful: delegate=n2, client=controller, origin=n1, \
+                 last-successful='T3'",
+                "reboot of n3 failed (no answer): delegate=n2, client=controller, origin=n1, \
+                 last-failed='T2' (a later attempt from n2 succeeded)",
             ]
         );
-        assert_eq!(lines(true).len(), 4);
+        assert_eq!(
+            lines(false, false)[1],
+            "reboot of n3 by n2 for controller@n1 last successful at T3"
+        );
+        assert_eq!(lines(true, false)[1], "reboot of n3 by n2 for controller@n1 successful at T3");
+        assert_eq!(lines(true, true).len(), 4);
+    }
+
+    #[test]
+    fn times_have_microseconds_and_a_zone() {
+        let text = completed_text(1_700_000_000);
+        let format = r"^2023-11-1\d \d\d:\d\d:20\.000000(Z| [+-]\d\d:\d\d)$";
+        assert!(regex::Regex::new(format).unwrap().is_match(&text), "{text}");
+    }
+
+    #[test]
+    fn stonith_admin_prints_events_or_only_their_times() {
+        let printed = |quiet| {
+            let mut out = Out::plain("stonith_admin");
+            out.quiet = quiet;
+            Fencing::new(vec![record("reboot", State::Done, 7)], true).print_all(&mut out);
+            out.take().replace(&completed_text(7), "T")
+        };
+        let line =
+            "reboot of n3 successful: delegate=n2, client=controller, origin=n1, completed='T'";
+        assert_eq!(printed(false), format!("{line}\n1 event found\n"));
+        assert_eq!(printed(true), "7\n");
     }
 
     #[test]

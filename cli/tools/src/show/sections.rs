@@ -43,7 +43,7 @@ impl Cluster {
         if let Some(fencing) =
             report.fencing.as_ref().filter(|_| report.has(Section::FencingFailed))
         {
-            fencing.print_failed(out);
+            fencing.print_failed(report, out);
         }
         if report.has(Section::Tickets) {
             all.tickets(out);

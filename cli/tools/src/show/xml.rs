@@ -37,7 +37,7 @@ impl Cluster {
             let list = self.failures_xml(report);
             out.extend(Some(list).filter(|list| !list.is_empty()));
         }
-        out.extend(report.fencing.as_ref().map(|fencing| fencing.xml(report)));
+        out.extend(report.fencing.as_ref().and_then(|fencing| fencing.xml(report)));
         for (section, list) in
             [(Section::Tickets, self.tickets_xml()), (Section::Bans, self.bans_xml(report))]
         {
