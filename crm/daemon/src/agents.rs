@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crm_executor::environment::{self, EXIT_REASON_PREFIX, INHERITED, OCF_ROOT};
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_node::{Input, fill_in_secrets};
 use tokio::process::Command;
@@ -24,12 +25,8 @@ use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
 use crate::{Log, bundles, complaints, fence, systemd, tasks};
 
-/// Where OCF agents are installed (`OCF_ROOT`).
-const OCF_ROOT: &str = "/usr/lib/ocf";
 /// Where agents keep what must not outlive a boot (`HA_RSCTMP`). Usually, systemd makes it.
 const TEMPORARY: &str = "/run/resource-agents";
-/// The variable that tells a monitor how thoroughly to check.
-const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
 /// The provider whose agents are part of this program.
 const NATIVE_PROVIDER: &str = "systole";
 
@@ -255,7 +252,6 @@ pub(crate) async fn fill_in(
     Ok(hidden)
 }
 
-/// Whether the agent's name is valid.
 fn ocf_command(operation: &Operation) -> Command {
     let provider = operation.agent.provider.as_deref().unwrap_or("heartbeat");
     let name = &operation.agent.name;
@@ -269,19 +265,7 @@ fn ocf_command(operation: &Operation) -> Command {
         command.args(["agent", name, &operation.action]);
         command
     };
-    command
-        .env("OCF_ROOT", OCF_ROOT)
-        .env("OCF_RA_VERSION_MAJOR", "1")
-        .env("OCF_RA_VERSION_MINOR", "1")
-        .env("OCF_RESOURCE_INSTANCE", &operation.resource)
-        .env("OCF_RESOURCE_TYPE", name)
-        .env("OCF_RESOURCE_PROVIDER", provider)
-        .current_dir("/");
-    for (name, value) in &operation.params {
-        // How thoroughly a monitor checks is the only parameter of the operation, not the agent.
-        let prefix = if name == CHECK_LEVEL { "" } else { "OCF_RESKEY_" };
-        command.env(format!("{prefix}{name}"), value);
-    }
+    command.envs(INHERITED).envs(environment::of_ocf_agent(operation)).current_dir("/");
     command
 }
 
@@ -336,7 +320,7 @@ fn cannot_be_executed(error: &std::io::Error) -> bool {
 
 /// The last reason that the agent has given (OCF 1.1, "Exit reasons").
 fn exit_reason(stderr: &str) -> String {
-    let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix("ocf-exit-reason:"));
+    let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix(EXIT_REASON_PREFIX));
     reasons.next_back().unwrap_or_default().trim().to_owned()
 }
 
@@ -344,7 +328,7 @@ async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<
     let name = &operation.agent.name;
     let monitor = operation.action == "monitor";
     let mut command = Command::new(Path::new("/etc/init.d").join(name));
-    command.arg(if monitor { "status" } else { operation.action.as_str() });
+    command.arg(if monitor { "status" } else { operation.action.as_str() }).envs(INHERITED);
     let mut outcome = outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
     if outcome.status == Status::Done {
         // Linux Standard Base, "Init Script Actions": status codes differ from OCF's.
@@ -397,6 +381,7 @@ mod tests {
         assert_eq!(value("OCF_CHECK_LEVEL"), Some("10"));
         assert_eq!(value("OCF_RESKEY_OCF_CHECK_LEVEL"), None);
         assert_eq!(value("OCF_RESKEY_device"), Some("/dev/sdb"));
+        assert_eq!(value("LC_ALL"), Some("C"));
     }
 
     #[test]

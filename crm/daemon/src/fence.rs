@@ -57,7 +57,7 @@ pub(crate) async fn run(
 
 async fn call(
     agent: &str,
-    command: Command,
+    mut command: Command,
     options: Vec<(String, String)>,
     secrets: &[String],
     kill: oneshot::Receiver<()>,
@@ -72,6 +72,7 @@ async fn call(
         let value = value.replace(['\n', '\r'], " ");
         input.extend_from_slice(format!("{name}={value}\n").as_bytes());
     }
+    command.envs(crm_executor::environment::INHERITED);
     let ended = process::run(command, input, kill)
         .await
         .map_err(|error| format!("the fence agent {agent} cannot be run: {error}"))?;

@@ -20,6 +20,7 @@
 
 mod activity;
 mod agent;
+pub mod environment;
 mod queue;
 mod started;
 
