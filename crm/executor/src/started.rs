@@ -3,6 +3,9 @@
 //! A stop has to undo its start, so it needs the parameters of that start: the configured ones may
 //! have changed since, or be gone together with the resource. The same applies to everything else
 //! that concerns the running resource (demotions, notifications, probes).
+//!
+//! The options of its clone are kept too. Once the clone is deleted, plans no longer have them, and
+//! agents such as `pgsql` would refuse to demote, and report a stop without having done anything.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,8 @@ use crate::{Agent, Operation, Outcome, Status, code};
 pub struct StartedWith {
     /// The agent that was called.
     pub agent: Agent,
-    /// Its parameters, sorted by name, without those that the cluster adds for each call.
+    /// Its parameters, sorted by name, without those that the cluster adds for each call, but with
+    /// the options of its clone.
     pub params: Vec<(String, String)>,
     /// A migration may bring the resource here at any time, so not finding it is not conclusive
     /// yet.
@@ -28,13 +32,60 @@ pub struct StartedWith {
 /// one operation only. The other operations on the resource do not get those.
 pub const OWN_PARAMS: &str = "CRM_meta_own_params";
 
+/// The meta-attributes from which an agent learns that its resource is an instance of a clone.
+const CLONE_OPTIONS: [&str; 10] = [
+    "clone",
+    "clone_max",
+    "clone_node_max",
+    "globally_unique",
+    "master_max",
+    "master_node_max",
+    "notify",
+    "promotable",
+    "promoted_max",
+    "promoted_node_max",
+];
+
 impl StartedWith {
     fn of(operation: &Operation) -> StartedWith {
-        let kept = operation.params.iter().filter(|(name, _)| !is_for_call(operation, name));
+        let is_kept = |name: &str| is_clone_option(name) || !is_for_call(operation, name);
+        let kept = operation.params.iter().filter(|(name, _)| is_kept(name));
         let mut params: Vec<_> = kept.cloned().collect();
         params.sort();
         StartedWith { agent: operation.agent.clone(), params, inbound: false }
     }
+
+    /// The parameters of the agent itself.
+    fn configured(&self) -> impl Iterator<Item = &(String, String)> {
+        self.params.iter().filter(|(name, _)| !is_clone_option(name))
+    }
+
+    fn clone_options(&self) -> impl Iterator<Item = &(String, String)> {
+        self.params.iter().filter(|(name, _)| is_clone_option(name))
+    }
+
+    /// Whether an operation has the same agent and parameters.
+    fn matches(&self, operation: &Operation) -> bool {
+        let other = StartedWith::of(operation);
+        self.agent == other.agent && self.configured().eq(other.configured())
+    }
+
+    /// Replaces the agent and the parameters of an operation.
+    fn apply_to(&self, operation: &mut Operation) {
+        operation.agent = self.agent.clone();
+        let planned = operation.clone();
+        operation.params.retain(|(name, _)| is_for_call(&planned, name));
+        operation.params.extend(self.configured().cloned());
+        // A probe that has a node is for a configured resource, which may have left its clone.
+        let has = |wanted: &str| planned.params.iter().any(|(name, _)| name == wanted);
+        if matches!(&*planned.action, "demote" | "stop") || !has("CRM_meta_on_node") {
+            operation.params.extend(self.clone_options().filter(|(name, _)| !has(name)).cloned());
+        }
+    }
+}
+
+fn is_clone_option(name: &str) -> bool {
+    name.strip_prefix("CRM_meta_").is_some_and(|name| CLONE_OPTIONS.contains(&name))
 }
 
 /// Whether a parameter is for this operation only.
@@ -131,18 +182,17 @@ impl Started {
             "reload-agent" => Ok(None),
             // A recurring monitor has its own parameters.
             _ if operation.interval_ms > 0 => Ok(None),
-            action => {
+            _ => {
                 if let Some(with) = self.0.get(&operation.resource)
                     && !mutant(Mutant::StopParameters)
                 {
-                    operation.agent = with.agent.clone();
-                    let configured = operation.clone();
-                    operation.params.retain(|(name, _)| is_for_call(&configured, name));
-                    operation.params.extend(with.params.iter().cloned());
+                    with.apply_to(operation);
                 }
-                // A migrated resource runs with the parameters that its source was started with.
-                let arrives = action == "migrate_from";
-                let with = arrives.then(|| StartedWith::of(operation));
+                // A migrated resource runs with the parameters that its source was started with. A
+                // promoted one may have become a promotable clone since its start.
+                let renews = operation.action == "migrate_from"
+                    || (operation.action == "promote" && self.0.contains_key(&operation.resource));
+                let with = renews.then(|| StartedWith::of(operation));
                 Ok(with.map(|with| self.set(&operation.resource, with)))
             }
         }
@@ -151,7 +201,7 @@ impl Started {
     /// Whether the resource was started here with other parameters than the operation has.
     fn differs(&self, operation: &Operation) -> bool {
         let started = self.0.get(&operation.resource).filter(|with| !with.inbound);
-        started.is_some_and(|with| *with != StartedWith::of(operation))
+        started.is_some_and(|with| !with.matches(operation))
     }
 
     /// A resource may arrive here by a migration, with the parameters of that migration.
@@ -298,6 +348,39 @@ mod tests {
             assert!(rig.kept.is_empty(), "it has stopped");
             rig.run(op("start", Some("2")), 0);
             assert_eq!(rig.last_call(), ("start", Some("2")));
+        }
+    }
+
+    #[test]
+    fn an_instance_of_a_deleted_clone_is_demoted_and_stopped_as_one() {
+        let option = ("CRM_meta_master_max".to_owned(), "1".to_owned());
+        let mut rig = Rig::new(BTreeMap::new());
+        rig.run(op("start", Some("1")), 0);
+        let mut promote = op("promote", Some("1"));
+        promote.params.push(option.clone());
+        rig.run(promote, 0);
+        let mut rig = Rig::new(rig.kept);
+        for action in ["monitor", "demote", "stop"] {
+            rig.run(op(action, None), 0);
+            let params = &rig.reports.last().unwrap().operation.params;
+            assert!(params.contains(&option), "{action}: {params:?}");
+        }
+    }
+
+    #[test]
+    fn changed_clone_options_are_not_changed_parameters() {
+        let with_max = |action: &str, max: &str| {
+            let mut operation = op(action, Some("1"));
+            operation.params.push(("CRM_meta_clone_max".to_owned(), max.to_owned()));
+            operation
+        };
+        let mut rig = Rig::new(BTreeMap::new());
+        for (action, max) in [("start", "2"), ("start", "3"), ("migrate_to", "4"), ("stop", "5")] {
+            rig.run(with_max(action, max), 0);
+            assert_eq!(rig.last_call(), (action, Some("1")));
+            let params = &rig.reports.last().unwrap().operation.params;
+            let given = params.iter().filter(|(name, _)| name == "CRM_meta_clone_max");
+            assert_eq!(given.map(|(_, value)| value).collect::<Vec<_>>(), [max]);
         }
     }
 
