@@ -5,6 +5,7 @@
 
 mod connections;
 mod fencing;
+mod notifications;
 mod plans;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,7 +16,7 @@ use cib_model::write::Presence;
 use crm_attributes::{Change, Update};
 use crm_executor::Status;
 use crm_graph::{Action, ActionKind, Transition};
-use crm_history::{Absence, Note, Reason, TransitionId};
+use crm_history::{Absence, Note, Outcome, Reason, TransitionId};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId, Rng};
 
@@ -30,6 +31,7 @@ use crate::history::{History, Tag, is_probe, succeeded, unexpected};
 use crate::load;
 use crate::pace::{Cause, Pace};
 use crate::pending::{PendingOperation, PendingOperations};
+use crate::post_notify::PostNotifications;
 use crate::remotes::Connected;
 use crate::retries::Retries;
 use crate::transition::{Execution, begins_migration, connects};
@@ -99,6 +101,7 @@ pub(crate) struct Dc {
     execution: Option<Execution>,
     /// Operations that nodes have not answered, whichever transition or DC requested them.
     pending: PendingOperations,
+    post_notifications: PostNotifications,
     fences: Fences,
     retries: Retries,
     /// When a node that has as many operations as its load allows may get another one.
@@ -151,6 +154,7 @@ impl Dc {
             idle: false,
             execution: None,
             pending: PendingOperations::default(),
+            post_notifications: PostNotifications::default(),
             fences: Fences::default(),
             retries: Retries::default(),
             room_at: None,
@@ -191,6 +195,7 @@ impl Dc {
             Input::Acknowledged { tag } => self.acknowledged(&tag),
             Input::Refused { tag } => {
                 if self.pending.end(&tag).is_some() {
+                    self.lose_track();
                     self.want("the membership changed");
                 }
             }
@@ -203,6 +208,7 @@ impl Dc {
             }
             Input::RemoteLost { node } => {
                 self.pending.unanswered(&node);
+                self.lose_track();
                 self.want("the connection to a remote node is lost");
             }
             // What is found on a remote node may be the reason, and there may soon be more of it.
@@ -242,9 +248,11 @@ impl Dc {
             self.want("it is time to check again");
         }
         self.expire(now, cluster);
+        self.drop_stale_notifications();
         self.start_actions(now, cluster);
         self.request_fences(now, cluster, brake);
         self.finish(now, cluster);
+        self.send_post_notifications(now, cluster);
         self.request_plan(now, cluster);
         self.retries.tick(now);
     }
@@ -312,6 +320,7 @@ impl Dc {
             false => format!("{} left the membership", names.join(", ")),
         });
         self.pending.lost(nodes);
+        self.lose_track();
         names.iter().for_each(|name| self.retries.forget(Some(name), None));
         self.fences.lost(now, &names);
         // Fences that have yet to be requested may not be needed any more.
@@ -420,6 +429,7 @@ impl Dc {
             if let (Some(id), Some(execution)) = (action, &mut self.execution) {
                 execution.fail(id, &reason);
             }
+            self.lose_track();
             self.want(&reason);
         }
     }
@@ -446,7 +456,7 @@ impl Dc {
         let full = self.full_nodes(now, cluster);
         let limited = self.execution.as_ref()?.migration_limited(self.pending.migrating());
         let (pending, retries, fences) = (&self.pending, &self.retries, &self.fences);
-        let apart = pending.apart();
+        let (apart, notifications) = (pending.apart(), &self.post_notifications);
         let attempts_max = cluster.options.fencing_attempts;
         let is_full = |action: &Action| {
             let applies = |(node, connections): &(String, bool)| {
@@ -458,6 +468,7 @@ impl Dc {
             is_full(action)
                 || limited.iter().any(|node| begins_migration(action, node))
                 || pending.holds(action)
+                || notifications.holds(action)
                 || retries.holds(now, action)
                 || fences.holds(action, attempts_max)
         };
@@ -496,7 +507,9 @@ impl Dc {
         action: &Action,
         orders: &mut Orders,
     ) {
+        self.post_notifications.ordered(action);
         match (action.kind, &*action.operation) {
+            _ if self.post_notifications.repeats(action) => return self.completed(action.id),
             (ActionKind::Cluster, "stonith") => {
                 self.execution.iter_mut().for_each(|execution| execution.started(action.id));
                 let target = action.on_node.as_deref().and_then(|name| cluster.node_id(name));
@@ -668,7 +681,8 @@ impl Dc {
             let subject = Subject::operation(node, operation);
             self.effects.push_back(Effect::LogAbout(Level::Info, text, subject));
         }
-        let good = succeeded(&report);
+        // As in Pacemaker, a failed notification is only logged.
+        let good = succeeded(&report) || operation.action == "notify";
         let again = self.retries.ended(now, &report, good);
         let pending = self.pending.end(&operation.tag);
         let is_unplanned_probe = pending.is_none() && is_probe(operation);
@@ -685,6 +699,7 @@ impl Dc {
         // With `on-fail="ignore"`, the actions that depend on it go on.
         let ignores = |(n, v): &(String, String)| n == "CRM_meta_on_fail" && v == "ignore";
         let good = good || (pending.is_some() && operation.params.iter().any(ignores));
+        self.post_notifications.ended(&report, good);
         match (pending.map(|f| f.action), &mut self.execution) {
             (Some(Some(id)), Some(execution)) if good => execution.complete(id),
             (Some(Some(id)), Some(execution)) => execution.fail(id, &unexpected(&report)),
@@ -761,7 +776,11 @@ impl Dc {
             let wait = u64::try_from(at).unwrap_or(0).saturating_sub(cluster.wall_s(now));
             self.recheck_at = self.recheck_at.min(now + Duration::from_secs(wait + 1));
         }
+        self.keep_post_notifications();
         let Some(execution) = self.execution.take() else { return };
+        if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
+            self.want("recurring monitors were ended");
+        }
         let stuck = execution.stuck();
         let number = execution.transition.id;
         self.log(Level::Notice, execution.summary());

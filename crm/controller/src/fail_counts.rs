@@ -41,7 +41,6 @@ impl FailCounts {
         let change = match operation.action.as_str() {
             "start" => offset(&self.start_offset),
             "stop" => offset(&self.stop_offset),
-            "notify" => return None,
             _ => Change::Add(1),
         };
         let suffix =

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::write::{NodeIdentity, OperationRecord, OperationResult, ResourceRecord, Update};
 use cib_model::{AgentTraits, base_name, operation_digest};
-use crm_executor::{Agent, Operation, Report, Status, code};
+use crm_executor::{Agent, Operation, Status, code, ends_monitors};
 
 use crate::WireReport;
 use crate::underway::SHUTDOWN_LOCK;
@@ -127,10 +127,15 @@ impl History {
                 "stop" => succeeded(report),
                 // As the resource stays after all, the next plan has to see that it is not monitored.
                 "migrate_to" => !succeeded(report),
-                _ => false,
+                action => ends_monitors(action),
             };
             if monitors_ended {
-                let ended = entry.operations.extract_if(.., |id, _| id.starts_with(&prefix));
+                // One that is pending reports its own end, or was ordered later.
+                let stops = matches!(operation.action.as_str(), "stop" | "migrate_to");
+                let has_ended = |id: &String, op: &mut OperationRecord| {
+                    id.starts_with(&prefix) && (stops || op.result.is_some())
+                };
+                let ended = entry.operations.extract_if(.., has_ended);
                 updates.extend(ended.map(|(id, _)| forget(id)));
             }
             let mut ids = vec![operation_id(operation)];
@@ -162,25 +167,6 @@ impl History {
             op.result.is_none() && self.abandoned.remove(&op.key)
         };
         entry.operations.extract_if(.., is_abandoned).map(|(id, _)| id).collect()
-    }
-
-    /// Whether a repeated monitor of the promoted role finds the instance unpromoted because the
-    /// cluster has demoted it. This is not a failure: the next plan or stop ends the monitor.
-    pub(crate) fn expects_former_role(&self, report: &Report) -> bool {
-        let Report { operation, outcome, .. } = report;
-        let tag = Tag::parse(&operation.tag);
-        let is_demoted = (outcome.status, outcome.code) == (Status::Done, code::OK)
-            && tag.is_some_and(|tag| tag.target_rc == code::PROMOTED);
-        let Some(entry) = self.records.get(&operation.resource).filter(|_| is_demoted) else {
-            return false;
-        };
-        let last = entry.operations.get(&format!("{}_last_0", operation.resource));
-        // The DC waits for the first result.
-        let repeated = entry.operations.get(&operation_id(operation));
-        let by_cluster = last.is_some_and(|last| {
-            last.operation == "demote" && last.result.as_ref().is_some_and(|r| r.code == code::OK)
-        });
-        operation.interval_ms > 0 && repeated.is_some_and(|op| op.result.is_some()) && by_cluster
     }
 
     /// The resources that it knows about.

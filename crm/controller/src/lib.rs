@@ -35,6 +35,7 @@ mod machine;
 mod migrations;
 mod pace;
 mod pending;
+mod post_notify;
 mod remotes;
 mod retries;
 mod role;

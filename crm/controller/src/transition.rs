@@ -4,8 +4,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crm_graph::{Action, ActionKind, Transition};
+use cib_model::INFINITY;
+use crm_executor::ends_monitors;
+use crm_graph::{Action, ActionKind, Synapse, Transition};
 use crm_history::Outcome;
+
+use crate::post_notify::{self, Awaited};
 
 /// A transition that is being carried out.
 pub(crate) struct Execution {
@@ -16,6 +20,9 @@ pub(crate) struct Execution {
     completed: BTreeSet<u32>,
     /// Actions under way.
     running: BTreeSet<u32>,
+    failed: BTreeSet<u32>,
+    /// Whether the results of some running actions may never arrive.
+    pub(crate) lost_track: bool,
     /// Why a new plan is wanted; once this is set, no further actions are started.
     pub(crate) aborted: Option<String>,
     /// Why a new plan is wanted once the remote nodes are connected: nothing else is started until then.
@@ -33,6 +40,8 @@ impl Execution {
             waiting,
             completed: BTreeSet::new(),
             running: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            lost_track: false,
             aborted: None,
             connecting: None,
             input,
@@ -206,6 +215,69 @@ impl Execution {
     pub(crate) fn fail(&mut self, id: u32, reason: &str) {
         self.abort(reason);
         self.running.remove(&id);
+        self.failed.insert(id);
+    }
+
+    /// The post-notifications that only wait for operations that have begun, each with those that
+    /// are still running.
+    pub(crate) fn owed_notifications(&self) -> Vec<(&Action, BTreeMap<Awaited, bool>)> {
+        let synapses = &self.transition.synapses;
+        let waiting = self.waiting.iter().map(|ix| &synapses[*ix]);
+        let mut posts = waiting.filter(|s| post_notify::key(&s.action).is_some()).peekable();
+        if self.lost_track || posts.peek().is_none() {
+            return Vec::new();
+        }
+        let by_id = synapses.iter().map(|synapse| (synapse.action.id, synapse)).collect();
+        posts.filter_map(|post| Some((&post.action, self.awaited(post, &by_id)?))).collect()
+    }
+
+    /// The running operations that a synapse depends on through pseudo-actions, each with whether it
+    /// may fail; `None` if the synapse cannot fire without further operations. As in Pacemaker, only
+    /// a synapse with the priority INFINITY fires after a failed input.
+    fn awaited(
+        &self,
+        synapse: &Synapse,
+        by_id: &BTreeMap<u32, &Synapse>,
+    ) -> Option<BTreeMap<Awaited, bool>> {
+        let (mut awaited, mut seen, mut todo) = (BTreeMap::new(), BTreeSet::new(), vec![synapse]);
+        while let Some(then) = todo.pop() {
+            let may_fail = then.priority >= INFINITY;
+            for id in then.inputs.iter().filter(|id| !self.completed.contains(id)) {
+                let first = *by_id.get(id)?;
+                let Action { kind, operation, on_node, resource, .. } = &first.action;
+                match kind {
+                    ActionKind::Pseudo if &**operation != "stonith" => {
+                        todo.extend(seen.insert(*id).then_some(first));
+                    }
+                    ActionKind::Resource if may_fail && self.failed.contains(id) => {}
+                    ActionKind::Resource if self.running.contains(id) => {
+                        let (node, resource) = (on_node.as_deref()?, &resource.as_ref()?.id);
+                        let key = (node.to_owned(), resource.to_string(), operation.to_string());
+                        *awaited.entry(key).or_insert(true) &= may_fail;
+                    }
+                    _ => return None,
+                }
+            }
+        }
+        Some(awaited)
+    }
+
+    /// Whether an action ends the monitors of a resource that stays active, and no action starts
+    /// them again. That is the case if an instance is demoted and promoted on the same node.
+    pub(crate) fn leaves_unmonitored(&self) -> bool {
+        let (mut ended, mut covered) = (BTreeSet::new(), BTreeSet::new());
+        for action in self.transition.synapses.iter().map(|synapse| &synapse.action) {
+            let Some(resource) = &action.resource else { continue };
+            let place = (&*resource.id, action.on_node.as_deref());
+            let recurs = action.attribute("CRM_meta_interval").is_some_and(|ms| ms != "0");
+            match &*action.operation {
+                "start" | "stop" | "migrate_to" => _ = covered.insert(place),
+                "monitor" if recurs => _ = covered.insert(place),
+                operation if ends_monitors(operation) => _ = ended.insert(place),
+                _ => {}
+            }
+        }
+        !ended.is_subset(&covered)
     }
 
     /// Starts no further actions; the first reason is kept.
@@ -305,7 +377,7 @@ fn count(number: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crm_graph::{Outside, Synapse};
+    use crm_graph::Outside;
 
     fn synapse(id: u32, kind: ActionKind, priority: i32, inputs: &[u32]) -> Synapse {
         let action = Action {

@@ -186,7 +186,7 @@ impl Executor {
     fn execute(&mut self, now: Instant, operation: Operation) {
         self.calls += 1;
         let call = self.calls;
-        // Monitors would find the resource gone and count that as a failure.
+        // Monitors would find the resource gone, or in another role, and report a failure.
         if ends_monitors(&operation.action) {
             self.end_recurring(now, |key| key.0 == operation.resource);
             if let Some(lane) = self.lanes.get_mut(&operation.resource) {
@@ -439,9 +439,9 @@ impl Executor {
     }
 }
 
-/// Whether the resource should no longer run here once this action has ended.
+/// Whether an action ends the recurring operations of its resource, as it changes what they expect.
 pub fn ends_monitors(action: &str) -> bool {
-    matches!(action, "stop" | "migrate_to")
+    matches!(action, "stop" | "promote" | "demote" | "migrate_to" | "migrate_from" | "reload-agent")
 }
 
 fn recurring_key(operation: &Operation) -> (String, String, u64) {
@@ -703,6 +703,21 @@ mod tests {
         assert!(matches!(&effects[..], [Effect::Cancelled { operation: None, .. }]), "{effects:?}");
         executor.handle(at(4), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
         assert!(matches!(&drain(&mut executor)[..], [Effect::Report(_)]), "its result counts");
+    }
+
+    #[test]
+    fn a_role_change_ends_monitors() {
+        for action in ["promote", "demote", "migrate_from", "reload-agent"] {
+            let mut executor = Executor::new(BTreeMap::new());
+            executor.handle(at(0), Input::Execute(op("a", "monitor", 100)));
+            executor.handle(at(1), Input::Finished { run: RunId(1), outcome: Outcome::done(8) });
+            executor.handle(at(2), Input::Execute(op("a", action, 0)));
+            drain(&mut executor);
+            executor.handle_timeout(at(500));
+            executor.handle(at(501), Input::Finished { run: RunId(2), outcome: Outcome::done(0) });
+            assert_eq!(runs(&drain(&mut executor)), [], "{action}");
+            assert_eq!(executor.poll_timeout(), None, "{action}");
+        }
     }
 
     #[test]

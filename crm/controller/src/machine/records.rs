@@ -36,8 +36,7 @@ impl Controller {
     }
 
     pub(super) fn report(&mut self, remote: Option<&str>, report: crm_executor::Report) {
-        let history = self.history_of(remote);
-        if history.is_none_or(|history| history.expects_former_role(&report)) {
+        if self.history_of(remote).is_none() {
             return;
         }
         // Once the next member is connected, a monitor that this one repeats says nothing.

@@ -242,32 +242,6 @@ fn a_plan_from_before_a_result_that_nobody_waits_for_is_made_again() {
     assert!(test.plans() > plan, "the plan is carried out");
 }
 
-/// Its monitor may run once more between the demotion and the stop.
-#[test]
-fn a_demotion_is_not_a_failure_of_the_promoted_monitor() {
-    let says = |test: &mut Test, code: i32| {
-        let (interval_ms, tag) = (7000, "1:1:8:x".to_owned());
-        let monitor = Operation { interval_ms, tag, ..operation("monitor") };
-        let report = Report {
-            operation: monitor,
-            call: 1,
-            outcome: Outcome::done(code),
-            started: NOW,
-            ran: Duration::ZERO,
-            queued: Duration::ZERO,
-        };
-        let effects = test.handle(Input::Report(report));
-        effects.iter().any(|e| matches!(e, Effect::Broadcast(Message::Result { .. })))
-    };
-    let mut test = Test::new(2);
-    test.run("promote", code::OK);
-    assert!(says(&mut test, code::PROMOTED));
-    assert!(says(&mut test, code::OK), "nobody has demoted it");
-    test.run("demote", code::OK);
-    assert!(!says(&mut test, code::OK));
-    assert!(says(&mut test, code::NOT_RUNNING));
-}
-
 /// In these tests, the first incarnation of node `n` has the number `n`.
 fn is_fenced(node: u32, outdated: bool) -> Input {
     Input::Fenced(Fenced {

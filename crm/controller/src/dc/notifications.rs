@@ -1,0 +1,71 @@
+//! How the DC sends the post-notifications of aborted transitions; see [`crate::post_notify`].
+
+use std::time::Duration;
+
+use crm_graph::Action;
+use membership_base::Instant;
+
+use super::{Dc, remote_of};
+use crate::cluster::Cluster;
+use crate::history::History;
+use crate::post_notify::{Owed, PostNotifications};
+use crate::underway::operation;
+use crate::{Effect, Message, Underway};
+
+impl Dc {
+    /// Takes over the notifications of the transition that is about to end.
+    pub(super) fn keep_post_notifications(&mut self) {
+        let Some(execution) = &self.execution else { return };
+        if execution.aborted.is_none() {
+            return self.post_notifications.completed();
+        }
+        for (action, after) in execution.owed_notifications() {
+            let owed = Owed { action: action.clone(), tag: self.tag(action), after };
+            self.post_notifications.keep(owed);
+        }
+    }
+
+    /// Results may have been lost, so no notification can wait for them.
+    pub(super) fn lose_track(&mut self) {
+        self.post_notifications = PostNotifications::default();
+        self.execution.iter_mut().for_each(|execution| execution.lost_track = true);
+    }
+
+    pub(super) fn send_post_notifications(&mut self, now: Instant, cluster: &Cluster) {
+        for owed in self.post_notifications.take_ready() {
+            if self.notify(now, cluster, &owed.action, &owed.tag).is_some() {
+                self.post_notifications.sent(owed);
+            }
+        }
+    }
+
+    /// Operations on a remote node are given up without a result when it is fenced or reconnected.
+    pub(super) fn drop_stale_notifications(&mut self) {
+        if self.pending.is_empty() {
+            self.post_notifications.drop_waiting();
+        }
+    }
+
+    /// Orders a notification outside of any transition; `None` if its node is unreachable.
+    fn notify(
+        &mut self,
+        now: Instant,
+        cluster: &Cluster,
+        action: &Action,
+        tag: &str,
+    ) -> Option<()> {
+        let node = action.on_node.as_deref()?;
+        let to = cluster.carrier(node).filter(|to| cluster.is_member(*to))?;
+        let operation = operation(action, tag.to_owned())?;
+        let instance = action.resource.as_ref()?.long_id.is_some();
+        let what = Underway::of_operation(&operation, node, instance);
+        let limit_ms = what.timeout_ms.saturating_add(cluster.options.cluster_delay_ms);
+        self.pending.learn(now, to, what, now + Duration::from_millis(limit_ms));
+        let mut history = History::default();
+        history.begin(node, &operation, cluster.wall_s(now));
+        self.effects.push_back(Effect::Cib(vec![history.into_update(cluster.identity_of(node))]));
+        let remote = remote_of(cluster, action);
+        self.broadcast(Message::Execute { to, operation, remote, instance });
+        Some(())
+    }
+}
