@@ -8,13 +8,14 @@ use std::time::Duration;
 use nix::fcntl::{OFlag, open};
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::stat::Mode;
-use nix::unistd::{Pid, write};
+use nix::unistd::{Pid, getpid, getppid, write};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::tasks;
+use crate::orphans::{self, Actions, Recorded};
+use crate::{procfs, tasks};
 
 /// How much of each output stream is kept; the rest is read and discarded.
 pub(crate) const OUTPUT_MAX: usize = 256 << 10;
@@ -35,31 +36,45 @@ pub(crate) struct Ended {
 /// Runs `command`, with `input` on its standard input, until it exits. A message on `kill`, or
 /// dropping its sender, kills the whole process group and waits for its end; the daemon does the
 /// latter only when it exits.
+///
+/// # Errors
+/// If it cannot be started, or an action of the previous daemon on the same resource has a process
+/// that cannot be killed.
 pub(crate) async fn run(
-    mut command: Command,
+    command: Command,
     input: Vec<u8>,
     kill: oneshot::Receiver<()>,
 ) -> io::Result<Ended> {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.process_group(0);
-    for name in OF_DAEMON {
-        command.env_remove(name);
-    }
-    let is_exempt = is_exempt_from_oom();
-    // An agent must not continue if nobody can learn its result.
-    // SAFETY: prctl, open, write and close are async-signal-safe, and nothing is allocated.
-    unsafe {
-        command.pre_exec(move || {
-            nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
-            if is_exempt {
-                // Better with this exemption than not at all.
-                let _ = end_exemption_from_oom();
+    run_recorded(orphans::of_daemon(), command, input, kill).await
+}
+
+async fn run_recorded(
+    actions: Option<&Actions>,
+    mut command: Command,
+    input: Vec<u8>,
+    mut kill: oneshot::Receiver<()>,
+) -> io::Result<Ended> {
+    if let Some(actions) = actions {
+        tokio::select! {
+            biased;
+            waited = actions.wait_for_orphans(&command, orphans::EXIT_TIMEOUT) => waited?,
+            _ = &mut kill => {
+                return Err(io::Error::other("processes of the previous daemon have not exited"));
             }
-            Ok(())
-        });
+        }
     }
-    let mut child = command.spawn()?;
+    let mut record = actions.and_then(|actions| actions.begin(&mut command));
+    let mut child = match spawn(command) {
+        Ok(child) => child,
+        Err(error) => {
+            record.into_iter().for_each(Recorded::end);
+            return Err(error);
+        }
+    };
     let group = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
+    if let (Some(record), Some(group)) = (&mut record, group) {
+        record.spawned(group.as_raw());
+    }
     if let Some(mut stdin) = child.stdin.take() {
         tasks::spawn(async move {
             // An agent that does not read its input closes the pipe, which is legitimate.
@@ -82,7 +97,34 @@ pub(crate) async fn run(
             status
         }
     };
+    record.into_iter().for_each(Recorded::end);
     Ok(Ended { status, stdout: collected(stdout).await, stderr: collected(stderr).await })
+}
+
+fn spawn(mut command: Command) -> io::Result<Child> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.process_group(0);
+    for name in OF_DAEMON {
+        command.env_remove(name);
+    }
+    let (daemon, is_exempt) = (getpid(), is_exempt_from_oom());
+    // An agent must not continue if nobody can learn its result.
+    // SAFETY: prctl, getppid, open, write and close are async-signal-safe, and nothing is allocated.
+    unsafe {
+        command.pre_exec(move || {
+            nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+            if getppid() != daemon {
+                // The daemon died before the signal was requested.
+                return Err(nix::Error::ESRCH.into());
+            }
+            if is_exempt {
+                // Better with this exemption than not at all.
+                let _ = end_exemption_from_oom();
+            }
+            Ok(())
+        });
+    }
+    command.spawn()
 }
 
 /// Whether the kernel spares this process when memory runs out, as the service's unit asks for.
@@ -107,19 +149,8 @@ async fn has_ended(group: Pid) {
     }
 }
 
-/// Whether a process group has others than those that have ended and only wait for their parent.
 fn has_living_process(group: Pid) -> bool {
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let stats =
-        processes.filter_map(|entry| std::fs::read_to_string(entry.path().join("stat")).ok());
-    stats.into_iter().any(|stat| {
-        // After the name in parentheses: the state, the parent, and the process group.
-        let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-        let mut fields = fields.split_whitespace();
-        let (state, its_group) = (fields.next(), fields.nth(1));
-        its_group.and_then(|id| id.parse().ok()) == Some(group.as_raw())
-            && !matches!(state, Some("Z" | "X"))
-    })
+    procfs::all().iter().any(|process| process.group == group.as_raw() && !process.is_zombie)
 }
 
 struct Capture {
@@ -210,5 +241,72 @@ mod tests {
         // The grandchild is killed as well; it remains a zombie at most.
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         assert!(stat.is_empty() || stat.contains(") Z ") || stat.contains(") X "), "{stat}");
+    }
+
+    /// The process whose id a script writes to `file`.
+    async fn process_in(file: &std::path::Path) -> procfs::Process {
+        loop {
+            let text = std::fs::read_to_string(file).unwrap_or_default();
+            if let Some(id) = text.strip_suffix('\n') {
+                return procfs::Process::read(id.parse().unwrap()).unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn the_next_daemon_kills_an_interrupted_action_but_not_a_started_service() {
+        let dir = tempfile::tempdir().unwrap();
+        let agent = |script: &str| {
+            let mut command = shell(script);
+            command.env("OCF_RESOURCE_INSTANCE", "db").current_dir(dir.path());
+            command
+        };
+        std::fs::write(dir.path().join("child"), "echo $$ >$1; exec sleep 600").unwrap();
+        let first = Actions::open(dir.path().join("actions")).unwrap();
+        let (_kill, killed) = oneshot::channel();
+        run_recorded(Some(&first), agent("sh child service &"), Vec::new(), killed).await.unwrap();
+        let service = process_in(&dir.path().join("service")).await;
+
+        let script = "echo $$ >agent
+            sh child plain &
+            env -i sh child cleared &
+            setsid -f sh child detached
+            (env -i setsid sh child login; true) &
+            wait";
+        let (_kill, killed) = oneshot::channel();
+        let spawned = async {
+            let mut all = Vec::new();
+            for name in ["agent", "plain", "cleared", "detached", "login"] {
+                all.push(process_in(&dir.path().join(name)).await);
+            }
+            all
+        };
+        // The daemon dies: its task ends, and the kernel kills the agent only.
+        let processes = tokio::select! {
+            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed) => panic!("it ended"),
+            processes = spawned => processes,
+        };
+        nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
+        assert!(processes[1..].iter().all(procfs::Process::is_alive));
+
+        let second = Actions::open(dir.path().join("actions")).unwrap();
+        second.wait_for_orphans(&agent(""), Duration::from_secs(100)).await.unwrap();
+        let alive: Vec<_> = processes.iter().filter(|process| process.is_alive()).collect();
+        assert!(alive.is_empty(), "{alive:?}");
+        assert_eq!(std::fs::read_dir(dir.path().join("actions")).unwrap().count(), 0);
+        assert!(service.is_alive());
+        nix::sys::signal::kill(service.pid(), Signal::SIGKILL).unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_cannot_be_started_leaves_no_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let actions = Actions::open(dir.path().into()).unwrap();
+        let (_kill, killed) = oneshot::channel();
+        let ended =
+            run_recorded(Some(&actions), Command::new("/nowhere"), Vec::new(), killed).await;
+        assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

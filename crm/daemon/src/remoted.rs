@@ -33,7 +33,7 @@ use crate::ipc::{self, ClientRequest};
 use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
 use crate::started::StartedFiles;
-use crate::{Log, Options, alive, environment, lock, panics, tasks};
+use crate::{Log, Options, alive, environment, lock, orphans, panics, tasks};
 use door::{Door, FromCluster, Outbox};
 pub use first::leave_first_place;
 use tools::Tools;
@@ -101,6 +101,7 @@ impl Daemon {
                 warn!("{name} has no effect on a remote node");
             }
         }
+        orphans::take_over(&options.run_dir)?;
         let folder = options.run_dir.join("started");
         let (started, left) = StartedFiles::open(folder.clone(), None)
             .with_context(|| format!("cannot use the folder {}", folder.display()))?;

@@ -11,9 +11,8 @@ use anyhow::Context;
 use crm_settings::environment::Environment;
 use tracing::error;
 
-use crate::host;
 use crate::log::Log;
-use crate::watchdog;
+use crate::{host, orphans, watchdog};
 
 /// The file; it is removed when the daemon ends in an orderly way.
 pub(crate) struct Running {
@@ -23,10 +22,11 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Restarts the host if an earlier daemon has crashed and that is wanted.
+    /// Restarts the host if an earlier daemon has crashed and that is wanted. Otherwise kills what
+    /// is left of that daemon's running actions.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// If the run directory cannot be written.
     pub(crate) fn begin(
         folder: &Path,
         environment: &Environment,
@@ -41,6 +41,7 @@ impl Running {
             let error = host::panic(environment, log, before_crash);
             error!("this host cannot be restarted ({error}): the daemon goes on");
         }
+        orphans::take_over(folder)?;
         fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
         Ok(Running { file, follows_crash })
     }

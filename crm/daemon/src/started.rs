@@ -139,7 +139,7 @@ fn file_name(resource: &str) -> io::Result<String> {
 
 /// Identifies the current boot of the host: a machine by the kernel's boot id, a host made of
 /// namespaces by the start time of its process 1.
-fn start_of_host() -> io::Result<String> {
+pub(crate) fn start_of_host() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let stat = fs::read_to_string("/proc/1/stat")?;
     // proc(5): after the name in parentheses come fields 3 and up; `starttime` is field 22.
