@@ -5,8 +5,13 @@
 //! start of the resource to its stop. The death of a unit is noticed immediately, by its change of
 //! state.
 //!
+//! While systemd stops the daemon, that ordering makes the unit's jobs wait for the daemon, which in
+//! turn waits for them. So the drop-in is removed before the unit is stopped, as Pacemaker does. A job
+//! that waits for the daemon all the same is run regardless of its ordering.
+//!
 //! Source: `org.freedesktop.systemd1(5)`, `systemd.unit(5)`, `sd_booted(3)`.
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +21,7 @@ use std::time::Duration;
 use cib_model::unit_name;
 use crm_executor::{Operation, Outcome, Status, code};
 use tokio::sync::oneshot;
+use tracing::{info, warn};
 use zbus::export::futures_core::Stream;
 use zbus::{Connection, OwnedObjectPath, proxy};
 
@@ -23,8 +29,17 @@ use zbus::{Connection, OwnedObjectPath, proxy};
 const BOOTED: &str = "/run/systemd/system";
 /// The drop-in of a managed unit.
 const DROP_IN: &str = "50-systole.conf";
+/// The one that Pacemaker has left, if it started the unit.
+const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
+/// The units of the daemon. Pacemaker's names are aliases of these.
+const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
+/// The pause between two checks whether a job waits for the daemon.
+const DEADLOCK_CHECK: Duration = Duration::from_secs(1);
 /// The pause between two queries of a unit whose state is about to change.
 const LOOK: Duration = Duration::from_millis(200);
+
+/// A queued job: id, unit, type, state, and the object paths of the job and the unit.
+type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
 
 #[proxy(
     interface = "org.freedesktop.systemd1.Manager",
@@ -35,6 +50,11 @@ trait Manager {
     fn start_unit(&self, name: &str, mode: &str) -> zbus::Result<OwnedObjectPath>;
     fn stop_unit(&self, name: &str, mode: &str) -> zbus::Result<OwnedObjectPath>;
     fn load_unit(&self, name: &str) -> zbus::Result<OwnedObjectPath>;
+    fn list_jobs(&self) -> zbus::Result<Vec<Job>>;
+    /// The jobs that this one waits for.
+    fn get_job_before(&self, id: u32) -> zbus::Result<Vec<Job>>;
+    /// The jobs that wait for this one.
+    fn get_job_after(&self, id: u32) -> zbus::Result<Vec<Job>>;
     fn reload(&self) -> zbus::Result<()>;
     fn subscribe(&self) -> zbus::Result<()>;
     #[zbus(signal)]
@@ -53,6 +73,11 @@ trait Unit {
     fn active_state(&self) -> zbus::Result<String>;
     #[zbus(property(emits_changed_signal = "false"))]
     fn load_state(&self) -> zbus::Result<String>;
+    /// The main name, which differs from an alias.
+    #[zbus(property(emits_changed_signal = "false"))]
+    fn id(&self) -> zbus::Result<String>;
+    #[zbus(property(emits_changed_signal = "false"))]
+    fn drop_in_paths(&self) -> zbus::Result<Vec<String>>;
 }
 
 #[proxy(
@@ -106,6 +131,8 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
     let state = UnitProxy::builder(&bus).path(&path).build().await?;
     let broken = |reason| Ok(Outcome::broken(Status::Done, code::ERROR, reason));
     match (action, state.load_state().await?.as_str()) {
+        // A unit keeps running if its file is deleted.
+        ("stop" | "monitor", "not-found") if !is_down(&state.active_state().await?) => {}
         ("start" | "stop" | "monitor", "not-found") => {
             let reason = format!("systemd unit {unit} does not exist on this node");
             return Ok(not_installed(action, reason));
@@ -119,11 +146,14 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
     }
     match action {
         "start" => {
-            if let Err(error) = take_over(&manager, unit).await? {
-                return broken(format!("cannot write {}: {error}", drop_in(unit).display()));
+            if let Err(error) = write_drop_in(unit, &settings(unit, Phase::Starting)) {
+                return broken(error.to_string());
             }
             match job(&manager, action, unit).await?.as_str() {
-                "done" | "skipped" => Ok(Outcome::done(code::OK)),
+                "done" | "skipped" => match take_over(&manager, unit).await? {
+                    Ok(()) => Ok(Outcome::done(code::OK)),
+                    Err(error) => broken(error.to_string()),
+                },
                 result => {
                     let cause = ServiceProxy::builder(&bus).path(&path).build().await?;
                     // Other types of units do not have this property.
@@ -135,42 +165,122 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
             }
         }
         "stop" => {
+            if let Err(error) = hand_back(&manager, &state, unit).await {
+                warn!("systemd may still apply the cluster's drop-in to {unit}: {error}");
+            }
             let result = job(&manager, action, unit).await?;
-            hand_back(&manager, unit).await?;
             match result.as_str() {
                 "done" | "skipped" => Ok(Outcome::done(code::OK)),
                 result => broken(format!("{unit} did not stop (job {result}); {}", journal(unit))),
             }
         }
-        "monitor" => Ok(loop {
-            match state.active_state().await?.as_str() {
-                "active" | "reloading" | "refreshing" => break Outcome::done(code::OK),
-                // The unit will end up in one state or the other; the operation's timeout limits
-                // the wait.
-                "activating" | "deactivating" => tokio::time::sleep(LOOK).await,
-                // A failed unit does not run; the cluster knows whether it should.
-                _ => break Outcome::done(code::NOT_RUNNING),
+        "monitor" => {
+            let code = monitor(&manager, &state).await?;
+            // The daemon that queued the start has died before it ended.
+            let is_interrupted = std::fs::read_to_string(drop_in(unit))
+                .is_ok_and(|text| text == settings(unit, Phase::Starting));
+            if code == code::OK
+                && is_interrupted
+                && let Err(error) = take_over(&manager, unit).await?
+            {
+                warn!("{error}");
             }
-        }),
+            Ok(Outcome::done(code))
+        }
         _ => Ok(Outcome::done(code::UNIMPLEMENTED)),
     }
+}
+
+/// A failed unit does not run either; the cluster knows whether it should.
+fn is_down(state: &str) -> bool {
+    !is_up(state) && !matches!(state, "activating" | "deactivating")
+}
+
+fn is_up(state: &str) -> bool {
+    matches!(state, "active" | "reloading" | "refreshing")
+}
+
+/// Waits until the unit is up, or down with no start queued. The operation's timeout limits the wait.
+async fn monitor(manager: &ManagerProxy<'_>, unit: &UnitProxy<'_>) -> zbus::Result<i32> {
+    loop {
+        let state = unit.active_state().await?;
+        if is_up(&state) {
+            return Ok(code::OK);
+        }
+        // A start job outlives the daemon that queued it, and the unit is inactive for as long as the
+        // job waits for others. The job may have ended since the state was read.
+        if is_down(&state)
+            && !has_start_job(manager, unit).await?
+            && is_down(&unit.active_state().await?)
+        {
+            return Ok(code::NOT_RUNNING);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+async fn has_start_job(manager: &ManagerProxy<'_>, unit: &UnitProxy<'_>) -> zbus::Result<bool> {
+    let id = unit.id().await?;
+    let starts = |kind: &str| matches!(kind, "start" | "restart" | "reload-or-start");
+    Ok(manager.list_jobs().await?.iter().any(|(_, unit, kind, ..)| *unit == id && starts(kind)))
 }
 
 /// Queues a job, waits until systemd reports its end, and returns its result.
 async fn job(manager: &ManagerProxy<'_>, action: &str, unit: &str) -> zbus::Result<String> {
     manager.subscribe().await?;
     let mut removed = manager.receive_job_removed().await?;
-    let job = match action {
-        "start" => manager.start_unit(unit, "replace").await?,
-        _ => manager.stop_unit(unit, "replace").await?,
+    let queue = async |mode| match action {
+        "start" => manager.start_unit(unit, mode).await,
+        _ => manager.stop_unit(unit, mode).await,
     };
-    while let Some(signal) = next(&mut removed).await {
-        let args = signal.args()?;
-        if *args.job() == job {
-            return Ok(args.result().clone());
+    let job = queue("replace").await?;
+    let ended = async {
+        while let Some(signal) = next(&mut removed).await {
+            let args = signal.args()?;
+            if *args.job() == job {
+                return Ok(args.result().clone());
+            }
         }
+        Err(lost())
+    };
+    let break_deadlock = async {
+        loop {
+            tokio::time::sleep(DEADLOCK_CHECK).await;
+            // A query fails if a job has just ended.
+            if waits_for_daemon(manager, &job).await.unwrap_or(false) {
+                break;
+            }
+        }
+        info!("the {action} of {unit} is ordered after the daemon's stop: running it now");
+        // This is merged into the queued job, which keeps its id.
+        queue("ignore-dependencies").await?;
+        std::future::pending().await
+    };
+    // Both are polled: a connection stalls if its signals are not read.
+    tokio::select! {
+        biased;
+        result = ended => result,
+        error = break_deadlock => error,
     }
-    Err(lost())
+}
+
+/// Whether all jobs that `job` still waits for are, or wait for, the stop of the daemon. That happens
+/// to a unit with its own `Before=systole.service`, and during a shutdown of the host to
+/// sockets and mounts, which are ordered before `basic.target`.
+async fn waits_for_daemon(manager: &ManagerProxy<'_>, job: &OwnedObjectPath) -> zbus::Result<bool> {
+    let jobs = manager.list_jobs().await?;
+    let stops_daemon =
+        |(_, unit, kind, ..): &&Job| DAEMON_UNITS.contains(&unit.as_str()) && kind != "start";
+    let mut blocked: BTreeSet<u32> = jobs.iter().filter(stops_daemon).map(|job| job.0).collect();
+    let own = jobs.iter().find(|(.., state, path, _)| path == job && state == "waiting");
+    let Some((own, ..)) = own.filter(|_| !blocked.is_empty()) else { return Ok(false) };
+    let mut unvisited: Vec<u32> = blocked.iter().copied().collect();
+    while let Some(id) = unvisited.pop() {
+        let waiting = manager.get_job_after(id).await?;
+        unvisited.extend(waiting.iter().map(|job| job.0).filter(|id| blocked.insert(*id)));
+    }
+    let awaited = manager.get_job_before(*own).await?;
+    Ok(!awaited.is_empty() && awaited.iter().all(|job| blocked.contains(&job.0)))
 }
 
 async fn next<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
@@ -185,33 +295,66 @@ fn drop_in(unit: &str) -> PathBuf {
     [BOOTED, &format!("{unit}.d"), DROP_IN].iter().collect()
 }
 
-/// Puts a unit under the cluster's control.
-async fn take_over(manager: &ManagerProxy<'_>, unit: &str) -> zbus::Result<io::Result<()>> {
-    let mut text = "[Unit]\nBefore=systole.service systole-remote.service\n".to_owned();
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Started,
+}
+
+/// The content of the drop-in. A starting unit is not ordered before the daemon: systemd would not
+/// restart a crashed daemon until the start has ended, and the node would be fenced meanwhile.
+fn settings(unit: &str, phase: Phase) -> String {
+    let mut text = "[Unit]\n".to_owned();
+    if phase == Phase::Started {
+        text.push_str(&format!("Before={}\n", DAEMON_UNITS.join(" ")));
+    }
     if unit.ends_with(".service") {
         text.push_str("\n[Service]\nRestart=no\n");
     }
+    text
+}
+
+fn write_drop_in(unit: &str, text: &str) -> io::Result<()> {
     let path = drop_in(unit);
-    if std::fs::read_to_string(&path).is_ok_and(|old| old == text) {
-        return Ok(Ok(()));
+    std::fs::create_dir_all(path.with_file_name(""))
+        .and_then(|()| std::fs::write(&path, text))
+        .map_err(|error| io::Error::other(format!("cannot write {}: {error}", path.display())))
+}
+
+/// Puts a unit that has started under the cluster's control.
+async fn take_over(manager: &ManagerProxy<'_>, unit: &str) -> zbus::Result<io::Result<()>> {
+    let written = write_drop_in(unit, &settings(unit, Phase::Started));
+    if written.is_ok() {
+        manager.reload().await?;
     }
-    let folder = path.with_file_name("");
-    if let Err(error) = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(path, text)) {
-        return Ok(Err(error));
-    }
-    manager.reload().await?;
-    Ok(Ok(()))
+    Ok(written)
 }
 
 /// Releases a unit from the cluster's control.
-async fn hand_back(manager: &ManagerProxy<'_>, unit: &str) -> zbus::Result<()> {
-    let path = drop_in(unit);
-    if std::fs::remove_file(&path).is_ok() {
-        // There may be other drop-ins.
+async fn hand_back(
+    manager: &ManagerProxy<'_>,
+    state: &UnitProxy<'_>,
+    unit: &str,
+) -> zbus::Result<()> {
+    // systemd applies a deleted drop-in until it is reloaded, and also those of the unit's aliases.
+    let loaded = state.drop_in_paths().await?.into_iter().map(PathBuf::from);
+    let mut paths: Vec<PathBuf> = loaded.filter(|path| is_cluster_drop_in(path)).collect();
+    let own = drop_in(unit);
+    let unloaded = [own.with_file_name(PACEMAKER_DROP_IN), own];
+    paths.extend(unloaded.into_iter().filter(|path| path.exists()));
+    for path in &paths {
+        // The unit has to be stopped even if the file stays. The directory may have other drop-ins.
+        let _ = std::fs::remove_file(path);
         let _ = std::fs::remove_dir(path.with_file_name(""));
+    }
+    if !paths.is_empty() {
         manager.reload().await?;
     }
     Ok(())
+}
+
+fn is_cluster_drop_in(path: &Path) -> bool {
+    path.starts_with(BOOTED) && [DROP_IN, PACEMAKER_DROP_IN].iter().any(|name| path.ends_with(name))
 }
 
 /// Returns when the unit is no longer active.
@@ -230,7 +373,7 @@ pub(crate) async fn wait_until_dead(agent: &str) -> zbus::Result<()> {
         .await?;
     let mut changes = properties.receive_properties_changed().await?;
     let unit = UnitProxy::builder(&bus).path(&path).build().await?;
-    while matches!(unit.active_state().await?.as_str(), "active" | "reloading" | "refreshing") {
+    while is_up(&unit.active_state().await?) {
         next(&mut changes).await.ok_or_else(lost)?;
     }
     Ok(())
@@ -246,6 +389,18 @@ mod tests {
             drop_in("nginx.service"),
             Path::new("/run/systemd/system/nginx.service.d/50-systole.conf")
         );
+    }
+
+    #[test]
+    fn only_the_drop_ins_of_a_cluster_are_removed() {
+        for (path, expected) in [
+            ("/run/systemd/system/web.service.d/50-systole.conf", true),
+            ("/run/systemd/system/alias.service.d/50-pacemaker.conf", true),
+            ("/run/systemd/system/web.service.d/override.conf", false),
+            ("/etc/systemd/system/web.service.d/50-pacemaker.conf", false),
+        ] {
+            assert_eq!(is_cluster_drop_in(Path::new(path)), expected, "{path}");
+        }
     }
 
     #[test]

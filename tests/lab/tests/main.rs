@@ -54,6 +54,7 @@ mod smoke;
 mod storage;
 mod storm;
 mod systemd;
+mod systemd_shutdown;
 mod takeover;
 mod tools;
 mod traces;
