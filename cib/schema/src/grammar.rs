@@ -109,14 +109,22 @@ impl Grammar {
     }
 }
 
-/// The grammar, parsed on first use.
+const CIB: &str = include_str!("cib.grammar");
+
+/// The tolerant grammar, in which older schemas accept what was added later.
 pub(crate) fn grammar() -> &'static Grammar {
     static GRAMMAR: OnceLock<Grammar> = OnceLock::new();
-    GRAMMAR.get_or_init(|| read(include_str!("cib.grammar")))
+    GRAMMAR.get_or_init(|| read(CIB, false))
+}
+
+/// The grammar in which each schema accepts only what it has in Pacemaker.
+pub(crate) fn strict_grammar() -> &'static Grammar {
+    static GRAMMAR: OnceLock<Grammar> = OnceLock::new();
+    GRAMMAR.get_or_init(|| read(CIB, true))
 }
 
 /// Parses a grammar. It is part of the program, so a mistake in it is a panic.
-pub(crate) fn read(text: &'static str) -> Grammar {
+pub(crate) fn read(text: &'static str, is_strict: bool) -> Grammar {
     let mut index: FxHashMap<&str, usize> = FxHashMap::default();
     let lines: Vec<Vec<&str>> = text
         .lines()
@@ -135,7 +143,7 @@ pub(crate) fn read(text: &'static str) -> Grammar {
             elements.push(Element { key, tag, ..Element::default() });
             continue;
         }
-        let (rule, range) = split_range(line);
+        let (rule, range) = split_range(line, is_strict);
         changes.insert(range.since);
         changes.extend(range.until.next());
         if rule[0] == "like" {
@@ -165,15 +173,15 @@ fn words(line: &str) -> Vec<&str> {
     out
 }
 
-fn split_range<'a, 'b>(line: &'a [&'b str]) -> (&'a [&'b str], Range) {
+fn split_range<'a, 'b>(line: &'a [&'b str], is_strict: bool) -> (&'a [&'b str], Range) {
     let mut range = Range { since: Schema::FIRST, until: Schema::LATEST };
     let mut line = line;
-    while let [rest @ .., word @ ("since" | "until"), version] = line {
+    while let [rest @ .., word @ ("since" | "added" | "until"), version] = line {
         let version = Schema::version(version).expect("the grammar names versions");
-        if *word == "since" {
-            range.since = version;
-        } else {
-            range.until = version;
+        match *word {
+            "until" => range.until = version,
+            "added" if !is_strict => {}
+            _ => range.since = range.since.max(version),
         }
         line = rest;
     }
@@ -253,7 +261,7 @@ fn read_type(text: &'static str) -> Type {
 
 #[cfg(test)]
 mod tests {
-    use super::grammar;
+    use super::strict_grammar as grammar;
     use crate::{Schema, relax_ng};
 
     #[test]
@@ -267,6 +275,6 @@ mod tests {
             }
             before = schema;
         }
-        assert!(same > 5 && !grammar().same_as_before(Schema::LATEST), "{same}");
+        assert!(same > 2 && !grammar().same_as_before(Schema::LATEST), "{same}");
     }
 }

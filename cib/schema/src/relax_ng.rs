@@ -1,17 +1,17 @@
 //! The grammar as RELAX NG in its XML syntax, for other programs.
 //!
 //! Each schema is a single file without references to others. It accepts what
-//! [`crate::validate_with`] accepts, except that ids and references are compared by the reader's
+//! [`crate::validate_strictly`] accepts, except that ids and references are compared by the reader's
 //! `ID` and `IDREF` types, and that comma-separated lists have no limit.
 
 use std::fmt::Write;
 
 use crate::Schema;
-use crate::grammar::{Attr, Children, Count, Element, Grammar, Type, grammar, read};
+use crate::grammar::{Attr, Children, Count, Element, Grammar, Type, read, strict_grammar};
 
 /// The schema file for `schema`; `None` for [`Schema::NONE`], which allows everything.
 pub fn relax_ng(schema: Schema) -> Option<String> {
-    (schema != Schema::NONE).then(|| Writer { grammar: grammar(), schema }.all())
+    (schema != Schema::NONE).then(|| Writer { grammar: strict_grammar(), schema }.all())
 }
 
 /// The schema file for another grammar in the language of `cib.grammar`, whose first element is the
@@ -20,7 +20,7 @@ pub fn relax_ng(schema: Schema) -> Option<String> {
 /// # Panics
 /// If there is a mistake in the grammar: it must be part of the program.
 pub fn relax_ng_of(text: &'static str) -> String {
-    Writer { grammar: &read(text), schema: Schema::LATEST }.all()
+    Writer { grammar: &read(text, true), schema: Schema::LATEST }.all()
 }
 
 /// The name of the pattern for unchecked content. No element of the grammar has this name.
@@ -242,12 +242,23 @@ impl Writer<'_> {
                 variant.by_reference |= has("id-ref") && !has("id");
                 variant
             };
+            let alternatives = alternatives.iter().filter(|a| self.has_all(element, a));
             variants = variants
                 .iter()
-                .flat_map(|so_far| alternatives.iter().map(|a| combine(so_far, a)))
+                .flat_map(|so_far| alternatives.clone().map(|a| combine(so_far, a)))
                 .collect();
         }
         variants
+    }
+
+    /// Whether this schema has the attributes and children that an alternative cannot do without.
+    fn has_all(&self, element: &Element, alternative: &[(&str, bool)]) -> bool {
+        let children = self.children(element);
+        let keys = children.iter().flat_map(|rule| &rule.keys);
+        let tags = keys.map(|key| self.grammar.elements[*key].tag);
+        let known: Vec<&str> = self.names(element).chain(tags).collect();
+        let is_needed = |required: bool| required || alternative.len() == 1;
+        alternative.iter().all(|(name, required)| !is_needed(*required) || known.contains(name))
     }
 
     fn variant(&self, element: &Element, variant: &Variant<'_>) -> Vec<Pattern> {

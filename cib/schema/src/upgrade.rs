@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::grammar::grammar;
-use crate::{Problem, Schema, validate_with};
+use crate::grammar::{Grammar, grammar, strict_grammar};
+use crate::validate::validate_by;
+use crate::{Problem, Schema};
 
 pub use v3::is_former_default;
 
@@ -112,6 +113,26 @@ pub fn upgrade_told(
     max: Option<&str>,
     tell: &mut dyn FnMut(Step<'_>),
 ) -> Result<bool, UpgradeError> {
+    climb(doc, max, grammar(), tell)
+}
+
+/// As [`upgrade_told`] to the latest schema, but each schema accepts only what it has in Pacemaker.
+///
+/// # Errors
+/// As for [`upgrade`].
+pub fn upgrade_strictly(
+    doc: &mut Doc,
+    tell: &mut dyn FnMut(Step<'_>),
+) -> Result<bool, UpgradeError> {
+    climb(doc, None, strict_grammar(), tell)
+}
+
+fn climb(
+    doc: &mut Doc,
+    max: Option<&str>,
+    grammar: &'static Grammar,
+    tell: &mut dyn FnMut(Step<'_>),
+) -> Result<bool, UpgradeError> {
     let named = doc.root().attr("validate-with").and_then(Schema::named);
     let original = named.ok_or(UpgradeError::UnknownSchema)?;
     let top = max.and_then(Schema::named).unwrap_or(Schema::LATEST).min(Schema::LATEST);
@@ -122,13 +143,13 @@ pub fn upgrade_told(
     let mut at = Some(original);
     let mut problems = Vec::new();
     while let Some(schema) = at.filter(|s| *s <= top) {
-        let again = best.is_some() && grammar().same_as_before(schema);
-        let found = if again { Vec::new() } else { validate_with(doc, schema) };
+        let again = best.is_some() && grammar.same_as_before(schema);
+        let found = if again { Vec::new() } else { validate_by(doc, schema, grammar) };
         if found.is_empty() {
             tell(Step::Accepted(schema));
             best = Some(schema);
         } else if let Some(from) = best {
-            let Some(changed) = rewritten(doc, from, schema, tell) else {
+            let Some(changed) = rewritten(doc, from, schema, grammar, tell) else {
                 tell(Step::Rejected(schema, &found));
                 break;
             };
@@ -154,7 +175,13 @@ pub fn upgrade_told(
 }
 
 /// The configuration in the next series, if it can be converted.
-fn rewritten(doc: &Doc, from: Schema, to: Schema, tell: &mut dyn FnMut(Step<'_>)) -> Option<Doc> {
+fn rewritten(
+    doc: &Doc,
+    from: Schema,
+    to: Schema,
+    grammar: &'static Grammar,
+    tell: &mut dyn FnMut(Step<'_>),
+) -> Option<Doc> {
     let mut changed = Doc::default();
     copy_without_history(doc.root(), &mut changed);
     match from.to_string().as_str() {
@@ -174,7 +201,7 @@ fn rewritten(doc: &Doc, from: Schema, to: Schema, tell: &mut dyn FnMut(Step<'_>)
         }
         _ => return None,
     }
-    validate_with(&changed, to).is_empty().then_some(changed)
+    validate_by(&changed, to, grammar).is_empty().then_some(changed)
 }
 
 /// Copies what an upgrade may rewrite: all but the recorded operations, which are most of a CIB.

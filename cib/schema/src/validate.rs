@@ -4,11 +4,11 @@ use cib_xml::patch::Additions;
 use cib_xml::{Doc, Kind, Node, NodeId, Position};
 use rustc_hash::FxHashMap;
 
-use crate::grammar::{Count, Element, Grammar, Type, grammar};
+use crate::grammar::{Count, Element, Grammar, Type, grammar, strict_grammar};
 use crate::{Schema, similar};
 
 /// The maximum number of problems that are reported.
-const PROBLEMS_MAX: usize = 100;
+pub(crate) const PROBLEMS_MAX: usize = 100;
 
 /// A violation of the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +36,21 @@ impl std::fmt::Display for Problem {
     }
 }
 
-/// Validates `doc` against the schema that it names; nothing is wrong if that is `none`.
+/// Validates `doc` against the schema that it names; nothing is wrong if that is `none`. Older
+/// schemas also accept what later ones have added.
 pub fn validate(doc: &Doc) -> Vec<Problem> {
+    validate_named(doc, grammar())
+}
+
+/// Like [`validate`], but a schema accepts only what it has in Pacemaker.
+pub fn validate_strictly(doc: &Doc) -> Vec<Problem> {
+    validate_named(doc, strict_grammar())
+}
+
+fn validate_named(doc: &Doc, grammar: &'static Grammar) -> Vec<Problem> {
     let root = doc.root();
     match root.attr("validate-with").map(Schema::named) {
-        Some(Some(schema)) => validate_with(doc, schema),
+        Some(Some(schema)) => validate_by(doc, schema, grammar),
         Some(None) => {
             let name = root.attr("validate-with").unwrap_or_default();
             vec![problem(root, format!("unknown schema {name:?}"))]
@@ -52,10 +62,14 @@ pub fn validate(doc: &Doc) -> Vec<Problem> {
 /// Validates `doc` against `schema`. Schemas before the latest series also accept what later ones
 /// have added.
 pub fn validate_with(doc: &Doc, schema: Schema) -> Vec<Problem> {
+    validate_by(doc, schema, grammar())
+}
+
+pub(crate) fn validate_by(doc: &Doc, schema: Schema, grammar: &'static Grammar) -> Vec<Problem> {
     if schema == Schema::NONE {
         return Vec::new();
     }
-    let mut check = Check::new(schema);
+    let mut check = Check { grammar, ..Check::new(schema) };
     let root = doc.root();
     if let Some(rules) = check.rules_of(root) {
         check.element(root, rules);

@@ -9,6 +9,7 @@
 
 pub mod acl;
 mod apply;
+mod declared;
 pub mod disk;
 mod error;
 mod journal;
@@ -19,6 +20,7 @@ pub mod unconfirmed;
 mod version;
 
 pub use apply::{Applied, Context, VISITS_MAX, apply, query, section_path};
+pub use declared::fits_declared_schema;
 pub use error::{ErrorKind, StoreError};
 pub use machine::{Effect, Input, OUTNUMBERED, Requested, Setup, Store};
 pub use message::{Message, State, Write, WriteId};

@@ -541,6 +541,9 @@ impl Store {
         if self.pending.len() >= REQUESTS_MAX {
             return self.reply(id, Err(ErrorKind::Busy.into()));
         }
+        if let Err(error) = crate::fits_declared_schema(&self.doc, &op, &who) {
+            return self.reply(id, Err(error));
+        }
         let write = Write {
             id: WriteId { origin: self.local, incarnation: self.incarnation, seq: self.next_seq },
             view: 0,

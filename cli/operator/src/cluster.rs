@@ -1,6 +1,7 @@
 //! The connection to a cluster, and what is asked most.
 
 mod file;
+mod roles;
 
 use std::time::Duration;
 
@@ -60,7 +61,13 @@ impl Cluster {
     ///
     /// # Errors
     /// A [`crm_ipc::Error`] if the daemon does not answer, or refuses the request.
-    pub fn ask(&mut self, request: Request) -> anyhow::Result<Response> {
+    pub fn ask(&mut self, mut request: Request) -> anyhow::Result<Response> {
+        if let Request::Cib { operation, .. } = &mut request
+            && let Some(renamed) = roles::with_former_names(operation)
+            && self.cib().is_ok_and(|cib| roles::are_former(&cib))
+        {
+            *operation = renamed;
+        }
         Ok(self.answer(&request)?)
     }
 

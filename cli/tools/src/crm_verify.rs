@@ -150,7 +150,7 @@ fn check(mut doc: Doc) -> Findings {
     let invalid = cib_model::invalid_values(doc.root());
     found.idle = cib_model::without_effect(doc.root(), None);
     found.idle.retain(|text| !invalid.contains(text));
-    let problems = cib_schema::validate(&doc);
+    let problems = cib_schema::validate_strictly(&doc);
     for problem in &problems {
         found.error(&problem.to_string());
     }

@@ -29,7 +29,7 @@ pub(crate) fn update(doc: &mut Doc, out: &mut Out) -> Result<(), i32> {
     }
     let mut last = None;
     let verbose = out.verbose;
-    let upgraded = cib_schema::upgrade_told(doc, None, &mut |step| {
+    let upgraded = cib_schema::upgrade_strictly(doc, &mut |step| {
         if let Step::Rejected(_, problems) = &step {
             problems.iter().take(1).flat_map(validator_lines).for_each(|line| out.error(&line));
         }

@@ -5,11 +5,17 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cib_schema::{Schema, relax_ng, validate};
+use cib_schema::{Schema, relax_ng, validate_strictly};
 use cib_xml::Doc;
 
-const SCHEMAS: [&str; 5] =
-    ["pacemaker-1.0", "pacemaker-2.10", "pacemaker-3.0", "pacemaker-3.10", "pacemaker-4.0"];
+const SCHEMAS: [&str; 6] = [
+    "pacemaker-1.0",
+    "pacemaker-1.2",
+    "pacemaker-2.10",
+    "pacemaker-3.0",
+    "pacemaker-3.10",
+    "pacemaker-4.0",
+];
 
 /// Contents of the resources and of the constraints.
 const CASES: &[(&str, &str)] = &[
@@ -95,7 +101,7 @@ fn single_elements_are_judged_alike() {
     {
         let text = cib(name, resources, constraints);
         std::fs::write(&file, &text).unwrap();
-        let problems = validate(&Doc::parse(&text).unwrap());
+        let problems = validate_strictly(&Doc::parse(&text).unwrap());
         let theirs = allows(folder.path(), Schema::named(name).unwrap(), &file);
         assert_eq!(theirs, problems.is_empty(), "{name} {resources}{constraints} {problems:?}");
         good += usize::from(theirs);
@@ -115,7 +121,7 @@ fn whole_configurations_are_judged_alike() {
         let Ok(doc) = Doc::parse(&std::fs::read_to_string(file).unwrap()) else { continue };
         let named = doc.root().attr("validate-with").and_then(Schema::named);
         let Some(schema) = named.filter(|schema| *schema != Schema::NONE) else { continue };
-        let problems = validate(&doc);
+        let problems = validate_strictly(&doc);
         let theirs = allows(folder.path(), schema, file);
         assert_eq!(theirs, problems.is_empty(), "{} {problems:?}", file.display());
         compared += 1;

@@ -1,0 +1,46 @@
+//! Keeps new changes within the schema that a CIB declares, so that Pacemaker can still read it.
+//!
+//! This is checked where a change is requested, and not by every replica: those of release 0.1.0
+//! accept more, and all replicas must come to the same result.
+
+use cib_schema::{Schema, lacks_additions};
+use cib_xml::Doc;
+
+use crate::apply::{Context, apply};
+use crate::error::{ErrorKind, StoreError};
+use crate::operation::{Operation, Who};
+
+/// Refuses a change that uses something from a later schema than the declared one.
+///
+/// # Errors
+/// What that is. Any other reason to refuse the change is left to [`apply`].
+pub fn fits_declared_schema(doc: &Doc, op: &Operation, who: &Who) -> Result<(), StoreError> {
+    let is_old =
+        doc.root().attr("validate-with").and_then(Schema::named).is_some_and(lacks_additions);
+    if who.internal || op.is_query() || op.is_status_only() || !(is_old || may_name_old_schema(op))
+    {
+        return Ok(());
+    }
+    let mut after = doc.clone();
+    if apply(&mut after, op, &Context::of(who)).is_err() {
+        return Ok(());
+    }
+    match cib_schema::too_new(doc, &after) {
+        Some(problem) => Err(StoreError::new(ErrorKind::SchemaInvalid, problem.to_string())),
+        None => Ok(()),
+    }
+}
+
+/// A search in the text, which spares most changes the copy of the CIB.
+fn may_name_old_schema(op: &Operation) -> bool {
+    match op {
+        Operation::Create { xml, .. }
+        | Operation::Modify { xml, .. }
+        | Operation::Replace { xml, .. }
+        | Operation::Patch { xml } => {
+            xml.split(['"', '\'']).filter_map(Schema::named).any(lacks_additions)
+        }
+        Operation::Transaction(steps) => steps.iter().any(may_name_old_schema),
+        _ => false,
+    }
+}
