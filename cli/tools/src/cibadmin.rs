@@ -43,6 +43,9 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("local", 'l', "").implied("every node has the whole CIB"),
     flag("sync-call", 's', "").implied("the answer comes when the change is made"),
     value("node", 'N', "").implied("all nodes have the same CIB"),
+    value("host", ' ', "").alias("node").implied("all nodes have the same CIB"),
+    flag("no-bcast", 'b', "").idle("every change reaches all nodes"),
+    flag("extended-version", ' ', "").alias("features"),
     opt("quiet", ' ', Value::No, ""),
 ];
 

@@ -35,6 +35,10 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("rsh", 'e', "Command to use instead of ssh"),
     flag("sos-mode", ' ', "For sosreport: collect from this node only"),
     opt("version", 'v', Value::No, ""),
+    value("node", ' ', "").alias("nodes"),
+    flag("features", ' ', ""),
+    flag("trace", 'x', "").idle("this is not a shell script"),
+    flag("sanitize-defaults", 's', "").implied("secrets are always removed"),
     flag("no-search", 'M', "").implied("logs are where the configuration says"),
     flag("corosync", 'C', "").implied("there is no other kind of cluster"),
     value("cluster", 'c', "").idle("there is only one kind of cluster"),
@@ -75,7 +79,12 @@ fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
 }
 
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
-    let more = given.get("sanitize").map(|more| format!("|{more}")).unwrap_or_default();
+    if given.has("features") {
+        out.line(&crate::daemons::features_text());
+        return Ok(());
+    }
+    let more = given.all("sanitize").into_iter().flat_map(str::split_whitespace);
+    let more: String = more.map(|pattern| format!("|{pattern}")).collect();
     let secret = Regex::new(&format!("(?i){SECRET_NAMES}{more}")).map_err(|e| {
         ToolError::new(exit::USAGE, format!("--sanitize: invalid regular expression: {e}"))
     })?;
@@ -154,9 +163,9 @@ impl Report<'_> {
         if self.given.has("single-node") || self.given.has("sos-mode") {
             return Vec::new();
         }
-        let mut nodes: Vec<String> = match self.given.get("nodes") {
-            Some(list) => list.split([' ', ',']).map(str::to_string).collect(),
-            None => {
+        let mut nodes: Vec<String> = match self.given.has("nodes") {
+            true => self.given.all("nodes").join(" ").split([' ', ',']).map(String::from).collect(),
+            false => {
                 let doc = connect().and_then(|mut cib| cib.read()).ok();
                 let doc = doc.unwrap_or_else(|| Doc::new("cib"));
                 let names = doc.root().descendants().filter(|n| n.name() == "node");

@@ -50,15 +50,19 @@ pub fn list(kind: Kind, all: bool, out: &mut Out) {
         let content = Element::new("content").attr("type", option.kind());
         let choices = option.choices().iter().map(|c| Element::new("option").attr("value", c));
         let content = choices.fold(content.maybe("default", option.default), Element::child);
-        parameters.push(
-            Element::new("parameter")
-                .attr("name", option.name)
-                .attr("advanced", i32::from(option.advanced))
-                .attr("generated", 0)
-                .child(Element::new("longdesc").attr("lang", "en").text(option.about))
-                .child(Element::new("shortdesc").attr("lang", "en").text(option.about))
-                .child(content),
-        );
+        // pcs and crmsh refuse names that are not listed. The former ones are not marked as deprecated:
+        // they are the only ones that Pacemaker before 3.0.2 knows.
+        for name in std::iter::once(option.name).chain(option.former) {
+            parameters.push(
+                Element::new("parameter")
+                    .attr("name", name)
+                    .attr("advanced", i32::from(option.advanced))
+                    .attr("generated", 0)
+                    .child(Element::new("longdesc").attr("lang", "en").text(option.about))
+                    .child(Element::new("shortdesc").attr("lang", "en").text(option.about))
+                    .child(content.clone()),
+            );
+        }
     }
     let version = Element::new("version").text("1.1");
     let agent = Element::new("resource-agent").attr("name", name);
