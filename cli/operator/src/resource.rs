@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
-use cli_tools::dates::Date;
+use cli_tools::pause::{Pause, end_after};
 use crm_api::{Info, Request};
 use crm_scheduler::overview::{Overview, RscView};
 
@@ -393,15 +393,16 @@ pub fn restart(
     find(&cib, id)?;
     ensure_restartable(&cib, id)?;
     cluster.ensure_live()?;
-    let mut end = String::new();
+    let (mut end, mut resume) = (String::new(), Operation::Transaction(Vec::new()));
     disruption::change(cluster, cib, consent, &mut |cib| {
         // While this one waited, somebody else may have begun.
         ensure_restartable(cib, id)?;
         end = end_after(patience);
-        Ok(pause(find(cib, id)?, &end))
+        let pause = Pause::of(find(cib, id)?, &end);
+        resume = pause.end;
+        Ok(pause.begin)
     })?;
-    let xpath = format!("/cib/configuration/resources//*[@id={}]", quoted(&pause_id(id)));
-    let stopped = release(cluster, &xpath, patience, |cib| active(cib, id).is_none())
+    let stopped = release(cluster, &resume, patience, |cib| active(cib, id).is_none())
         .with_context(|| format!("{id} cannot be started before {end}"))?;
     ensure!(stopped, "{id} has not stopped within {} s; it may start again", patience.as_secs());
     Ok(())
@@ -430,17 +431,11 @@ fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
     }
 }
 
-/// When something ends that keeps a resource stopped, as configurations write it.
-fn end_after(patience: Duration) -> String {
-    let seconds = i64::try_from(patience.as_secs()).unwrap_or(i64::MAX);
-    Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
-}
-
 /// Waits until a resource has stopped, but for `patience` at most, and then deletes what keeps it stopped.
 /// Returns whether it has stopped.
 fn release(
     cluster: &mut Cluster,
-    xpath: &str,
+    resume: &Operation,
     patience: Duration,
     is_stopped: impl Fn(Doc) -> bool,
 ) -> anyhow::Result<bool> {
@@ -455,7 +450,7 @@ fn release(
         std::thread::sleep(LOOK);
     };
     let mut tries = 1;
-    while let Err(error) = ask(cluster, Operation::DeleteAll { xpath: xpath.to_owned() }) {
+    while let Err(error) = ask(cluster, resume.clone()) {
         if tries >= TRIES {
             return Err(error);
         }
@@ -469,29 +464,6 @@ fn release(
 pub fn is_stopped(rsc: &RscView) -> bool {
     let is_so = |value: &str| value.eq_ignore_ascii_case("stopped");
     rsc.meta.iter().any(|(name, value)| &**name == "target-role" && is_so(value))
-}
-
-fn pause_id(id: &str) -> String {
-    format!("{id}-restart")
-}
-
-/// Keeps a resource stopped until `end`, in a block of its own that takes precedence: what people have set
-/// stays as it is.
-fn pause(resource: Node<'_>, end: &str) -> Operation {
-    let id = resource.attr("id").unwrap_or_default();
-    let own = pause_id(id);
-    let part = |name: &str| format!("{own}-{name}");
-    let mut doc = Doc::new(resource.name());
-    let root = doc.root_id();
-    doc.set_attr(root, "id", id);
-    let block = [("id", &*own), ("score", "INFINITY")];
-    let block = append(&mut doc, root, "meta_attributes", &block);
-    let rule = append(&mut doc, block, "rule", &[("id", &part("rule"))]);
-    let date = [("id", &*part("end")), ("operation", "lt"), ("end", end)];
-    append(&mut doc, rule, "date_expression", &date);
-    let role = [("id", &*part("role")), ("name", "target-role"), ("value", "Stopped")];
-    append(&mut doc, block, "nvpair", &role);
-    extend(&doc)
 }
 
 #[cfg(test)]
@@ -583,7 +555,8 @@ mod tests {
         );
         let cib = cib.unwrap();
         let stopped = |end: &str| {
-            let after = change::after(&cib, &pause(find(&cib, "db").unwrap(), end)).unwrap();
+            let after =
+                change::after(&cib, &Pause::of(find(&cib, "db").unwrap(), end).begin).unwrap();
             assert_eq!(change::schema_problems(&after), [""; 0]);
             assert!(after.root().find_id("n").is_some_and(|n| n.attr("value") == Some("Started")));
             is_stopped(&status::view_of(after).resources[0])

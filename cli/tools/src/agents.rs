@@ -262,7 +262,7 @@ impl Agent {
         is_missing.then(|| reason.unwrap_or("something is not installed").trim().to_owned())
     }
 
-    fn ocf_command(&self, provider: &str, action: &str) -> Command {
+    pub(crate) fn ocf_command(&self, provider: &str, action: &str) -> Command {
         let path: PathBuf = [OCF_ROOT, "resource.d", provider, &self.name].iter().collect();
         let mut command = if path.exists() || provider != NATIVE_PROVIDER {
             Command::new(&path)

@@ -18,6 +18,12 @@ pub trait Cib {
     /// If it is refused or cannot be reached.
     fn apply(&mut self, op: &Operation, force: bool) -> Result<Applied, StoreError>;
 
+    /// Makes these changes as one, so that the cluster never acts on a state in between.
+    ///
+    /// # Errors
+    /// If one of them is refused; then none is made.
+    fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError>;
+
     /// Whether it belongs to a running cluster.
     fn is_live(&self) -> bool;
 
@@ -43,9 +49,18 @@ pub trait Cib {
     /// # Errors
     /// If it is refused or cannot be reached.
     fn delete(&mut self, section: &str, xml: String) -> Result<(), StoreError> {
-        let target = Target::Section(section.into());
-        self.apply(&Operation::Delete { target, xml: Some(xml) }, false).map(|_| ())
+        self.apply(&deleting(section, xml), false).map(|_| ())
     }
+}
+
+/// The operation that makes all of these changes; `None` if there are none.
+pub(crate) fn as_one(mut steps: Vec<Operation>) -> Option<Operation> {
+    if steps.len() > 1 { Some(Operation::Transaction(steps)) } else { steps.pop() }
+}
+
+/// The operation that deletes the first element of a section that matches.
+pub(crate) fn deleting(section: &str, xml: String) -> Operation {
+    Operation::Delete { target: Target::Section(section.into()), xml: Some(xml) }
 }
 
 /// The operation that merges an element into a section.
@@ -59,6 +74,9 @@ pub struct FileCib {
     path: Option<PathBuf>,
     doc: Doc,
     who: Who,
+    /// Whether each step of a change increases the version, as in Pacemaker. That is so for a shadow
+    /// CIB, whose versions no cluster sees; the file is still written once.
+    counts_steps: bool,
 }
 
 impl FileCib {
@@ -77,7 +95,14 @@ impl FileCib {
             Doc::parse(&text).map_err(|e| StoreError::new(ErrorKind::NoSuchItem, e.to_string()))?;
         crate::input::complete(&mut doc);
         let path = (path != "-").then(|| PathBuf::from(path));
-        Ok(FileCib { path, doc, who })
+        let counts_steps = env("CIB_shadow").is_some_and(|name| path == Some(shadow_file(&name)));
+        Ok(FileCib { path, doc, who, counts_steps })
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        let Some(path) = &self.path else { return Ok(()) };
+        write_file(path, &self.doc.root().to_xml(Style::Pretty))
+            .map_err(|e| StoreError::new(ErrorKind::Corrupt, e.to_string()))
     }
 }
 
@@ -111,14 +136,26 @@ impl Cib for FileCib {
     fn apply(&mut self, op: &Operation, _force: bool) -> Result<Applied, StoreError> {
         let cx = Context { validate: true, ..Context::of(&self.who) };
         self.log_decisions(op, &cx);
+        cib_store::fits_declared_schema(&self.doc, op, &self.who)?;
         let applied = apply(&mut self.doc, op, &cx)?;
-        if applied.patch.is_some()
-            && let Some(path) = &self.path
-        {
-            write_file(path, &self.doc.root().to_xml(Style::Pretty))
-                .map_err(|e| StoreError::new(ErrorKind::Corrupt, e.to_string()))?;
+        if applied.patch.is_some() {
+            self.save()?;
         }
         Ok(applied)
+    }
+
+    fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError> {
+        if !self.counts_steps {
+            return as_one(steps).map_or(Ok(()), |op| self.apply(&op, force).map(drop));
+        }
+        let mut draft =
+            FileCib { path: None, doc: self.doc.clone(), who: self.who.clone(), ..*self };
+        steps.iter().try_for_each(|step| draft.apply(step, force).map(drop))?;
+        if Version::of(&draft.doc) == Version::of(&self.doc) {
+            return Ok(());
+        }
+        self.doc = draft.doc;
+        self.save()
     }
 
     fn is_live(&self) -> bool {

@@ -124,8 +124,9 @@ impl Work<'_> {
 
     fn delete(&self, out: &mut Out) -> Result<(), ToolError> {
         self.configured()?;
-        change(&self.place, None)?;
+        // In this order, the CIB never refers to a secret that is gone.
         self.configure(&["--delete-parameter", self.parameter])?;
+        change(&self.place, None)?;
         tell_absent(out);
         Ok(())
     }

@@ -286,23 +286,25 @@ fn names(job: &Job, cib: &mut dyn Cib) -> Result<Vec<Option<String>>, Failure> {
 }
 
 fn update(job: &Job, value: &str, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
-    for name in names(job, cib)? {
-        let result = nvattrs::set(cib, &job.place, job.id.as_deref(), name.as_deref(), value);
-        if let Err(Failure::Cib(error)) = &result {
-            // Without permission to read, nothing is reported about missing values.
-            if nvattrs::find(cib, &job.place, None, None).is_ok_or_missing() {
-                out.error(&format!(
-                    "Error setting {}={value} (section={}, set={}): {}",
-                    name.as_deref().unwrap_or_default(),
-                    job.scope,
-                    job.place.set_name.as_deref().unwrap_or("<null>"),
-                    error.kind.text()
-                ));
-            }
-        }
-        result?;
+    let names = names(job, cib)?;
+    let (place, id) = (&job.place, job.id.as_deref());
+    let steps = names.iter().map(|name| nvattrs::setting(cib, place, id, name.as_deref(), value));
+    let steps: Result<Vec<_>, Failure> = steps.collect();
+    let result = steps.and_then(|steps| Ok(cib.apply_all(steps, false)?));
+    // Without permission to read, nothing is reported about missing values.
+    if let Err(Failure::Cib(error)) = &result
+        && nvattrs::find(cib, place, None, None).is_ok_or_missing()
+    {
+        let names: Vec<&str> = names.iter().flatten().map(String::as_str).collect();
+        out.error(&format!(
+            "Error setting {}={value} (section={}, set={}): {}",
+            names.join(","),
+            job.scope,
+            place.set_name.as_deref().unwrap_or("<null>"),
+            error.kind.text()
+        ));
     }
-    Ok(())
+    result
 }
 
 /// Whether the search succeeded, with or without a result.
@@ -324,13 +326,15 @@ fn delete(job: &Job, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
         Err(Failure::Cib(e)) if e.kind == ErrorKind::NoSuchItem => return Ok(()),
         other => other?,
     };
+    let (mut steps, mut lines) = (Vec::new(), Vec::new());
     for name in names {
-        match nvattrs::delete(cib, &job.place, job.id.as_deref(), name.as_deref()) {
-            Ok(found) => {
+        match nvattrs::deletion(cib, &job.place, job.id.as_deref(), name.as_deref()) {
+            Ok((step, found)) => {
+                steps.push(step);
                 let kind = if job.place.node.is_some() { "attribute" } else { "option" };
                 let set = job.place.set_name.as_ref().map(|s| format!(" set={s}"));
                 let named = name.as_ref().map(|n| format!(" name={n}"));
-                out.line(&format!(
+                lines.push(format!(
                     "Deleted {} {kind}: id={}{}{}",
                     job.scope,
                     found.as_deref().unwrap_or("(null)"),
@@ -343,6 +347,8 @@ fn delete(job: &Job, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
             Err(failure) => return Err(failure),
         }
     }
+    cib.apply_all(steps, false)?;
+    lines.iter().for_each(|line| out.line(line));
     Ok(())
 }
 

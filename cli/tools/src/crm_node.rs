@@ -1,6 +1,6 @@
 //! `crm_node`: the local node and the membership.
 
-use cib_store::{Operation, Target};
+use cib_store::Operation;
 use crm_api::{Request, Response};
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
@@ -19,6 +19,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("partition", 'p', "Print the members of this partition"),
     value("remove", 'R', "Remove a node that is no longer part of the cluster"),
     flag("force", 'f', "Do it even if it is dangerous"),
+    flag("corosync", 'C', "").implied("there is no other kind of cluster"),
     opt("quiet", 'Q', Value::No, "Print as little as possible"),
 ];
 
@@ -105,12 +106,11 @@ fn remove(given: &Given) -> Result<(), ToolError> {
     let name = given.get("remove").unwrap_or_default();
     let mut cib = connect()?;
     let quoted = cib_xml::quoted(name);
-    for (section, element) in [("nodes", "node"), ("status", "node_state")] {
-        let test = format!("@uname={quoted} or @id={quoted}");
+    let steps = [("nodes", "node"), ("status", "node_state")].map(|(section, element)| {
         let base = cib_store::section_path(section).unwrap_or_default();
-        let target = Target::XPath(format!("{base}/{element}[{test}]"));
-        cib.apply(&Operation::Delete { target, xml: None }, true)?;
-    }
+        Operation::delete_xpath(format!("{base}/{element}[@uname={quoted} or @id={quoted}]"))
+    });
+    cib.apply_all(steps.into(), true)?;
     if cib.is_live() {
         let request = Request::ClearAttributes { node: name.into(), prefix: String::new() };
         ask(&request)?;

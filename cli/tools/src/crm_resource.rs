@@ -3,18 +3,22 @@
 mod agents;
 mod check;
 mod constraints;
+mod execute;
 mod maintain;
 mod params;
 mod place;
 mod report;
+mod restart;
 
+pub(crate) use execute::agent_params;
 pub(crate) use report::hash;
 
-use cib_store::StoreError;
+use cib_store::{Operation, StoreError};
 use cib_xml::{Doc, Node, Style};
+use crm_scheduler::overview::RscView;
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
-use crate::cib::Cib;
+use crate::cib::{Cib, FileCib};
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::exit;
@@ -52,7 +56,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("expired", 'e', "With --clear: remove only expired constraints"),
     value("lifetime", 'u', "How long --move and --ban are in effect"),
     flag("promoted", ' ', "Only the promoted role"),
-    flag("master", ' ', ""),
+    flag("master", ' ', "").alias("promoted"),
     flag("delete", 'D', "Delete a resource"),
     flag("fail", 'F', "Tell the cluster that a resource has failed"),
     flag("restart", ' ', "Stop a resource and start it again"),
@@ -80,7 +84,11 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("timeout", 'T', "How long to wait"),
     flag("all", ' ', "Also options for experts"),
     flag("force", 'f', "Skip checks, and act on exactly the resource that is named"),
-    value("host-uname", 'H', ""),
+    value("host-uname", 'H', "").alias("node"),
+    flag("list-cts", 'c', ""),
+    value("get-property", 'G', ""),
+    value("set-property", 'S', ""),
+    value("xml-file", 'x', ""),
     opt("quiet", 'Q', Value::No, ""),
 ];
 
@@ -135,10 +143,29 @@ const COMMANDS: [Command; 32] = [
     command("why", false, true, false),
 ];
 
-const MORE: [Command; 3] = [
+const MORE: [Command; 6] = [
+    command("get-property", true, true, false),
+    command("set-property", true, true, false),
+    command("list-cts", false, false, false),
     command("query-xml-raw", true, true, false),
     command("restart", true, true, true),
     command("wait", false, false, false),
+];
+
+/// The commands that change the CIB or ask the cluster.
+const CHANGING: [&str; 12] = [
+    "ban",
+    "cleanup",
+    "clear",
+    "delete",
+    "delete-parameter",
+    "fail",
+    "move",
+    "refresh",
+    "restart",
+    "set-parameter",
+    "set-property",
+    "wait",
 ];
 
 /// The context of a command.
@@ -166,9 +193,46 @@ impl Work<'_> {
         resources.descendants().find(|n| n.attr("id") == Some(id))
     }
 
+    /// What the name refers to. The plain name of a cloned resource means all of its instances.
+    fn instances(&self) -> Vec<usize> {
+        let Some(at) = self.rsc else { return Vec::new() };
+        let rsc = self.cluster.rsc(at);
+        if *rsc.id == *self.name {
+            return vec![at];
+        }
+        let all = self.cluster.view.resources.iter().enumerate();
+        all.filter(|(_, other)| other.def.id == rsc.def.id).map(|(ix, _)| ix).collect()
+    }
+
+    /// The instance on the node that was given, or else on the local one; if there is none, the
+    /// first.
+    fn instance_here(&self) -> Result<usize, ToolError> {
+        self.here(&self.instances()).map_or_else(|| self.rsc(), Ok)
+    }
+
+    /// Which of several instances is active on the node that was given, or else on the local one.
+    fn here(&self, instances: &[usize]) -> Option<usize> {
+        if instances.len() < 2 {
+            return None;
+        }
+        let name = self.node_name().unwrap_or_else(crate::nvattrs::local_node);
+        let is_there = |node: &usize| self.cluster.node(*node).name.eq_ignore_ascii_case(&name);
+        instances.iter().copied().find(|ix| self.cluster.rsc(*ix).nodes.iter().any(is_there))
+    }
+
+    /// Makes these changes as one.
+    fn commit(&mut self, steps: Vec<Operation>) -> Result<(), ToolError> {
+        self.cib.apply_all(steps, false).map_err(refused)
+    }
+
     fn node_name(&self) -> Option<String> {
         self.node.map(|n| self.cluster.node(n).name.to_string())
     }
+}
+
+/// The name by which agents and the history know a resource: anonymous instances have no number.
+fn agent_name(rsc: &RscView) -> &str {
+    rsc.history_id.as_deref().unwrap_or(&rsc.shown_id)
 }
 
 fn refused(error: StoreError) -> ToolError {
@@ -237,23 +301,17 @@ fn perform(given: &Given, checked: bool, out: &mut Out) -> Result<(), ToolError>
         | "list-agents"
         | "list-ocf-alternatives"
         | "show-metadata" => return agents::list(command.option, given, out),
-        option if agent => return agents::execute_given(option, given, out),
+        option if agent => return execute::given(option, given, out),
         _ => {}
     }
     if command.resource && !given.has("resource") && !given.has("expired") {
         return usage("Must supply a resource ID with -r/--resource");
     }
-    let node = given.last_of(&["node", "host-uname"]).and_then(|o| given.get(o));
+    let node = given.get("node");
     if command.node && node.is_none() {
         return usage("Must supply a node name with -N/--node");
     }
-    let mut cib = connect().map_err(|e| {
-        ToolError::new(e.exit_code(), format!("Could not connect to the CIB: {}", e.kind.text()))
-    })?;
-    let cluster = Cluster::load(cib.as_mut()).map_err(|e| {
-        out.error(&format!("Could not obtain the current CIB: {}", e.kind.text()));
-        refused(e)
-    })?;
+    let (cib, cluster) = open(given, command, out)?;
     let node = match node {
         None => None,
         Some(name) => {
@@ -282,6 +340,35 @@ fn perform(given: &Given, checked: bool, out: &mut Out) -> Result<(), ToolError>
     dispatch(command.option, &mut work, out)
 }
 
+/// The CIB to change, and the state of the cluster. `--xml-file` only replaces the latter.
+fn open(
+    given: &Given,
+    command: &Command,
+    out: &mut Out,
+) -> Result<(Box<dyn Cib>, Cluster), ToolError> {
+    let connected = || {
+        connect().map_err(|e| {
+            let text = format!("Could not connect to the CIB: {}", e.kind.text());
+            ToolError::new(e.exit_code(), text)
+        })
+    };
+    let file = given.get("xml-file");
+    let mut cib: Box<dyn Cib> = match file {
+        Some(path) => Box::new(FileCib::open(path, crate::cib::user()).map_err(|e| {
+            ToolError::new(exit::CONFIG, format!("Could not read {path}: {}", e.detail))
+        })?),
+        None => connected()?,
+    };
+    let cluster = Cluster::load(cib.as_mut()).map_err(|e| {
+        out.error(&format!("Could not obtain the current CIB: {}", e.kind.text()));
+        refused(e)
+    })?;
+    if file.is_some() && CHANGING.contains(&command.option) {
+        cib = connected()?;
+    }
+    Ok((cib, cluster))
+}
+
 fn dispatch(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     match command {
         "list" => {
@@ -305,8 +392,15 @@ fn dispatch(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(), Too
         "ban" => place::ban(work, out),
         "clear" => place::clear(work, out),
         "delete" => delete(work),
-        "cleanup" | "refresh" | "fail" | "restart" | "wait" => maintain::run(command, work, out),
-        _ => agents::execute(command, work, out),
+        "get-property" => params::get_property(work, out),
+        "set-property" => params::set_property(work),
+        "list-cts" => {
+            report::for_cts(&work.cluster, out);
+            Ok(())
+        }
+        "restart" => restart::run(work, out),
+        "cleanup" | "refresh" | "fail" | "wait" => maintain::run(command, work, out),
+        _ => execute::configured(command, work, out),
     }
 }
 

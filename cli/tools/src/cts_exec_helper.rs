@@ -13,6 +13,7 @@ use crate::args::{Given, Opt, flag, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::output::Out;
+use crate::show::Cluster;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value(
@@ -35,6 +36,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("notify-caller", 'n', "Do not report the results to other clients"),
     flag("notify-changes", 'o', "Report the result of a recurring operation only if it changes"),
     value("listen", 'l', "Wait for this event"),
+    value("api-call", ' ', "").alias("call"),
+    value("rsc-id", ' ', "").alias("resource"),
+    value("param-val", ' ', "").alias("param-value"),
+    flag("notify-orig", ' ', "").alias("notify-caller"),
+    flag("is-running", 'R', ""),
+    value("cancel-call-id", 'x', "").idle("an operation is cancelled by its action and interval"),
+    flag("quiet", 'Q', ""),
     flag("tls", 'S', "").idle("the executor is on this host"),
 ];
 
@@ -47,7 +55,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 }
 
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
-    let call = given.get("call");
+    let call = if given.has("is-running") { Some("exec") } else { given.get("call") };
     match call {
         Some("metadata") => {
             let text = agent(given)?.any_metadata();
@@ -87,11 +95,12 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
             out.line(&format!("RSC_INFO: id:{id} class:{class} provider:{provider} type:{name}"));
         }
         if awaited.is_none() && call == "exec" {
-            let action = given.get("action").unwrap_or_default();
+            let action =
+                if given.has("is-running") { Some("monitor") } else { given.get("action") };
             awaited = Some(text(&Event {
                 resource: given.get("resource").unwrap_or_default().to_owned(),
                 kind: EventKind::Executed {
-                    action: action.to_owned(),
+                    action: action.unwrap_or_default().to_owned(),
                     interval_ms: 0,
                     code: exit::OK,
                     status: Status::Done,
@@ -131,19 +140,30 @@ fn command(call: &str, given: &Given, timeout_ms: u64) -> Result<Command, ToolEr
         "exec" => {
             let names = given.all("param-key").into_iter().map(str::to_owned);
             let values = given.all("param-value").into_iter().map(str::to_owned);
+            let probes = given.has("is-running");
+            let params = match probes && !given.has("param-key") {
+                true => configured_params(&id)?.into_iter().collect(),
+                false => names.zip(values).collect(),
+            };
             Command::Execute(Box::new(Call {
                 resource: id,
-                action: needed("action")?,
-                interval_ms,
+                action: if probes { "monitor".to_owned() } else { needed("action")? },
+                interval_ms: if probes { 0 } else { interval_ms },
                 timeout_ms,
                 start_delay_ms: number(given, "start-delay")?.unwrap_or(0),
-                params: names.zip(values).collect(),
-                only: given.has("notify-caller").then(process::id),
+                params,
+                only: (probes || given.has("notify-caller")).then(process::id),
                 changes: given.has("notify-changes"),
             }))
         }
         _ => return Err(ToolError::new(exit::ERROR, format!("unknown call '{call}'"))),
     })
+}
+
+fn configured_params(id: &str) -> Result<Vec<(String, String)>, ToolError> {
+    let cluster = Cluster::load(crate::connect::connect()?.as_mut())?;
+    let unknown = || ToolError::new(exit::INVALID_PARAM, format!("Resource '{id}' not found"));
+    Ok(crate::crm_resource::agent_params(&cluster, cluster.find(id).ok_or_else(unknown)?, None))
 }
 
 fn agent(given: &Given) -> Result<agents::Agent, ToolError> {

@@ -13,6 +13,7 @@ pub(crate) const OPTIONS_OF_DAEMONS: &[Opt] =
 
 pub(crate) const ALONE_OPTIONS: &[Opt] = &[
     flag("stand-alone", 's', "Run alone, without a cluster"),
+    flag("stand-alone-w-cpg", 'c', "").idle("a daemon that runs alone joins no cluster"),
     value("logfile", 'l', "Log to this file as well"),
 ];
 
@@ -78,6 +79,8 @@ pub(crate) fn remote_refused(_: &Given, out: &mut Out) -> i32 {
 pub(crate) const PACEMAKERD_OPTIONS: &[Opt] = &[
     flag("features", 'F', "Show the features of this release"),
     flag("foreground", 'f', "").implied("systemd has the daemon in the background"),
+    value("pid-file", 'p', "").idle("no pid file is written"),
+    flag("standby", 's', "").idle("set PCMK_node_start_state=standby for 'systole daemon'"),
     flag("shutdown", 'S', "Leave the cluster and end the daemon"),
 ];
 

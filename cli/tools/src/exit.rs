@@ -38,6 +38,8 @@ pub const UNSAFE: i32 = 107;
 pub const EXISTS: i32 = 108;
 /// Several objects match.
 pub const MULTIPLE: i32 = 109;
+/// A condition for the request does not hold.
+pub const UNSATISFIED: i32 = 113;
 /// No DC has been elected yet.
 pub const NO_DC: i32 = 114;
 /// The time is over.

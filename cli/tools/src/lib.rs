@@ -15,6 +15,7 @@ pub mod agents;
 pub mod args;
 mod attrd_updater;
 pub mod checks;
+mod child;
 pub mod cib;
 mod cibadmin;
 mod cibsecret;
@@ -57,6 +58,7 @@ pub mod nvattrs;
 pub mod options;
 pub mod output;
 pub mod patch_text;
+pub mod pause;
 pub mod preference;
 pub mod print;
 mod qdevice;
@@ -193,7 +195,8 @@ pub const TABLE: &[Tool] = &[
         crm_report::run,
         "Collects logs and configuration for later analysis",
     )
-    .with_words(),
+    .with_words()
+    .with_abbreviations(),
     tool(
         "crm_resource",
         crm_resource::OPTIONS,

@@ -8,7 +8,7 @@ use crm_api::{Idle, Request, Response};
 use crm_ipc::{Client, Error};
 
 use crate::args::Given;
-use crate::cib::Cib;
+use crate::cib::{Cib, as_one};
 use crate::client;
 use crate::error::ToolError;
 use crate::exit;
@@ -38,6 +38,19 @@ impl Cib for LiveCib {
         let version = output.as_ref().map(Version::of).unwrap_or_default();
         let (config_changed, patch, edits) = (false, None, None);
         Ok(Applied { output, old: version, new: version, config_changed, patch, edits })
+    }
+
+    fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError> {
+        let Some(op) = as_one(steps) else { return Ok(()) };
+        match (self.apply(&op, force), &op) {
+            // A remote node cannot pass a transaction on to a cluster that runs Pacemaker.
+            (Err(error), Operation::Transaction(steps))
+                if error.detail.contains(crm_api::ONLY_ON_CLUSTER_NODES) =>
+            {
+                steps.iter().try_for_each(|step| self.apply(step, force).map(drop))
+            }
+            (result, _) => result.map(drop),
+        }
     }
 
     fn is_live(&self) -> bool {
@@ -73,6 +86,7 @@ fn without_effect(op: &Operation) -> Vec<String> {
         | Operation::Modify { target, xml, .. }
         | Operation::Replace { target, xml } => (Some(target), xml),
         Operation::Patch { xml } => (None, xml),
+        Operation::Transaction(steps) => return steps.iter().flat_map(without_effect).collect(),
         _ => return Vec::new(),
     };
     let section = match target {

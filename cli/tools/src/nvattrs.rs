@@ -3,7 +3,7 @@
 use cib_store::{ErrorKind, Operation, StoreError, Target};
 use cib_xml::{Doc, Style, quoted};
 
-use crate::cib::Cib;
+use crate::cib::{Cib, deleting, merging};
 
 /// The place of a named value.
 #[derive(Clone, Debug, Default)]
@@ -125,17 +125,18 @@ fn one(mut pairs: Vec<Pair>) -> Result<Pair, Failure> {
     }
 }
 
-/// Sets a value: changes an existing one, or creates it with all elements around it.
+/// The operation that sets a value: it changes an existing one, or creates it with all elements
+/// around it.
 ///
 /// # Errors
-/// If there are several, or the change is refused.
-pub fn set(
+/// If there are several, or the CIB cannot be read.
+pub(crate) fn setting(
     cib: &mut dyn Cib,
     place: &Place,
     id: Option<&str>,
     name: Option<&str>,
     value: &str,
-) -> Result<(), Failure> {
+) -> Result<Operation, Failure> {
     let known = match find(cib, place, id, name) {
         Ok(pairs) => Some(one(pairs)?.id),
         Err(error) if error.kind == ErrorKind::NoSuchItem => None,
@@ -163,7 +164,7 @@ pub fn set(
         }
     }
     let xml = doc.root().to_xml(Style::Compact);
-    Ok(cib.merge(section, xml)?)
+    Ok(merging(section, xml))
 }
 
 fn fill(doc: &mut Doc, pair: cib_xml::NodeId, id: &str, name: Option<&str>, value: &str) {
@@ -263,16 +264,16 @@ pub fn sanitize(id: &str) -> String {
     out
 }
 
-/// Deletes a value, and returns which nvpair it was.
+/// The operation that deletes a value, and the id of its nvpair unless that was given.
 ///
 /// # Errors
-/// If there is none or several, or the change is refused.
-pub fn delete(
+/// If there is none or several.
+pub(crate) fn deletion(
     cib: &mut dyn Cib,
     place: &Place,
     id: Option<&str>,
     name: Option<&str>,
-) -> Result<Option<String>, Failure> {
+) -> Result<(Operation, Option<String>), Failure> {
     let found = match id {
         Some(_) => None,
         None => Some(one(find(cib, place, None, name)?)?.id),
@@ -284,8 +285,7 @@ pub fn delete(
         doc.set_attr(root, "name", name);
     }
     let section = if place.section == "tickets" { "status" } else { &place.section };
-    cib.delete(section, doc.root().to_xml(Style::Compact))?;
-    Ok(found)
+    Ok((deleting(section, doc.root().to_xml(Style::Compact)), found))
 }
 
 /// The id of a node by its name, and whether it is a remote or guest one.

@@ -23,6 +23,9 @@ use serde::{Deserialize, Serialize};
 /// raise these numbers.
 pub const PROTOCOL: Versions = Versions::new(3, 4);
 
+/// Why a remote node of a Pacemaker cluster refuses a transaction. Tools recognize this text.
+pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
+
 /// A tool's request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {

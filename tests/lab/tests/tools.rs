@@ -285,6 +285,61 @@ fn tools_for_members_and_fencing_support_all_queries() {
     results_are_what_their_schema_says(&tools);
 }
 
+#[test]
+fn crm_resource_acts_on_the_resource_and_the_instance_that_are_named() {
+    let tools = Tools::start("named", 2);
+    let dummy = |id: &str| {
+        format!(
+            "<primitive id=\"{id}\" class=\"ocf\" provider=\"systole\" type=\"dummy\">\
+             <meta_attributes id=\"{id}-m\"><nvpair id=\"{id}-r\" name=\"target-role\" \
+             value=\"Started\"/></meta_attributes></primitive>"
+        )
+    };
+    let resources = format!(
+        "<resources><group id=\"shop\">{}{}</group><clone id=\"caches\">{}</clone></resources>",
+        dummy("web"),
+        dummy("web2"),
+        dummy("cache")
+    );
+    tools.ok("node1", &format!("cibadmin -C -o resources -X '{resources}'"));
+    tools.0.settle();
+    // Each start has a new call id.
+    let starts = || {
+        tools.0.settle();
+        let text = tools.ok("node1", "crm_resource --list-operations");
+        let starts = text.lines().filter_map(|line| line.rsplit_once("): ")?.0.rsplit_once(": "));
+        starts.map(|(_, op)| op.to_owned()).filter(|op| op.contains("_start_0")).collect::<Vec<_>>()
+    };
+    let restarted = |line: &str| {
+        let before = starts();
+        tools.ok("node1", line);
+        let new = starts().into_iter().filter(|op| !before.contains(op));
+        new.map(|op| op.split(',').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let on = tools.ok("node1", "crm_resource -Q -W -r web");
+    let [web, web2] = ["web", "web2"].map(|id| format!("{id}_start_0 (node={}", on.trim()));
+    assert_eq!(restarted("crm_resource --restart -r web2"), [&*web2]);
+    assert_eq!(restarted("crm_resource --restart -r shop").len(), 2, "{web} and {web2}");
+    for node in ["node1", "node2"] {
+        let cache = [format!("cache_start_0 (node={node}")];
+        assert_eq!(restarted(&format!("crm_resource --restart -r cache -N {node}")), cache);
+        assert_eq!(restarted(&format!("crm_resource --fail -r cache -N {node}")), cache);
+        tools.ok(
+            node,
+            "crm_resource --force-check -r cache && crm_resource --force-check -r caches",
+        );
+    }
+    assert!(!tools.ok("node1", "cibadmin -Q -o configuration").contains("restart"));
+
+    // The name of one resource is a prefix of the other's.
+    let on = tools.ok("node1", "crm_resource -Q -W -r web");
+    let count = format!("crm_failcount -q -G -r web2 -N {}", on.trim());
+    restarted(&format!("crm_resource --fail -r web2 -N {}", on.trim()));
+    tools.ok("node1", "crm_resource --refresh --force -r web");
+    tools.0.settle();
+    assert_eq!(tools.ok("node1", &count), "1\n");
+}
+
 /// Validates the XML output of the tools against the published schema.
 fn results_are_what_their_schema_says(tools: &Tools) {
     tools.0.must("node1", "resource create r ocf:heartbeat:Dummy op monitor interval=5s");

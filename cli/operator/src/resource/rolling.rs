@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use cib_model::Role;
-use cib_xml::{Doc, Node, quoted};
+use cib_xml::{Doc, Node};
+use cli_tools::pause::{Pause, ban_id, end_after};
 use crm_scheduler::overview::RscView;
 
-use super::{append, end_after, ensure_restartable, find, release};
+use super::{ensure_restartable, find, release};
 use crate::disruption::{self, Consent};
-use crate::edit::{merge, xml_id};
 use crate::{Cluster, settle, status};
 
 /// Restarts the instances of a clone node by node, each once as many run as before. Promoted ones come last,
@@ -98,34 +98,6 @@ impl Running {
     }
 }
 
-/// The constraint that keeps a clone off a node. `clear` deletes those whose ids begin like that.
-fn ban_id(clone: &str, node: &str) -> String {
-    xml_id(&format!("cli-restart-{clone}-on-{node}"))
-}
-
-/// Keeps a clone off a node until `end`.
-fn ban(clone: &str, node: &str, end: &str) -> Doc {
-    let id = ban_id(clone, node);
-    let part = |name: &str| format!("{id}-{name}");
-    let mut doc = Doc::new("rsc_location");
-    let root = doc.root_id();
-    doc.set_attr(root, "id", &id);
-    doc.set_attr(root, "rsc", clone);
-    let rule = [("id", &*part("rule")), ("score", "-INFINITY"), ("boolean-op", "and")];
-    let rule = append(&mut doc, root, "rule", &rule);
-    let own = [
-        ("id", &*part("node")),
-        ("attribute", "#uname"),
-        ("operation", "eq"),
-        ("value", node),
-        ("type", "string"),
-    ];
-    append(&mut doc, rule, "expression", &own);
-    let date = [("id", &*part("end")), ("operation", "lt"), ("end", end)];
-    append(&mut doc, rule, "date_expression", &date);
-    doc
-}
-
 /// Restarts the instance on a node. Returns the CIB once the cluster has nothing left to do.
 fn restart_on(
     cluster: &mut Cluster,
@@ -148,12 +120,11 @@ fn restart_on(
             );
         }
         end = end_after(patience);
-        Ok(merge("constraints", &ban(clone, node, &end)))
+        Ok(Pause::on_node(clone, node, &end).begin)
     })?;
-    let id = quoted(&ban_id(clone, node));
-    let xpath = format!("/cib/configuration/constraints/*[@id={id}]");
+    let resume = Pause::on_node(clone, node, &end).end;
     let is_stopped = |cib| !Running::of(cib, clone).nodes.contains_key(node);
-    let stopped = release(cluster, &xpath, patience, is_stopped)
+    let stopped = release(cluster, &resume, patience, is_stopped)
         .with_context(|| format!("it cannot be started there before {end}"))?;
     ensure!(stopped, "it has not stopped within {seconds} s; it may start again");
     let after = settle::settle(cluster, patience, |_| {})?;
@@ -183,7 +154,7 @@ mod tests {
         let cib = cib.unwrap();
         assert_eq!(clone_of(find(&cib, "httpd").unwrap()).as_deref(), Some("web"));
         let banned = |end: &str| -> Vec<String> {
-            let ban = merge("constraints", &ban("web", "a", end));
+            let ban = Pause::on_node("web", "a", end).begin;
             let after = change::after(&cib, &ban).unwrap();
             assert_eq!(change::schema_problems(&after), [""; 0]);
             let view = status::view_of(after);

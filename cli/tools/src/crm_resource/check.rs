@@ -93,7 +93,7 @@ pub(super) fn why(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let mut reason = Element::new("reason");
     match (work.rsc, work.node) {
         (Some(rsc), node) => {
-            let active = runs(cluster, rsc, node);
+            let active = work.instances().into_iter().any(|ix| runs(cluster, ix, node));
             let not = if active { "" } else { "not " };
             let id = &cluster.rsc(rsc).id;
             match work.node_name() {

@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
-use cib_model::ResourceKind;
+use cib_model::{Attrs, ResourceKind, RuleInput};
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style, quoted};
 
 use super::{Work, refused, usage};
 use crate::checks;
-use crate::cib::merging;
+use crate::cib::{deleting, merging};
 use crate::dates::Date;
 use crate::error::ToolError;
 use crate::exit;
 use crate::nvattrs::{Pair, select};
 use crate::output::{Element, Out};
-use crate::show::{base, meta};
+use crate::show::meta;
 
 /// The kind of block to read or change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Kind {
 }
 
 pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
-    let at = work.rsc()?;
+    let at = work.instance_here()?;
     let name = work.given.get("get-parameter").unwrap_or_default().to_string();
     let id = work.cluster.rsc(at).id.to_string();
     let current = match &work.cluster.rsc(at).nodes[..] {
@@ -67,13 +67,12 @@ pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
             all.into_iter().find(|(n, _)| **n == *name).map(|(_, value)| value.to_string())
         }
         Kind::Meta => meta(work.cluster.rsc(at), &name).map(str::to_string),
-        Kind::Element => {
-            let attrs = &work.cluster.rsc(at).def.attrs;
-            attrs.iter().find(|(n, _)| **n == *name).map(|(_, value)| value.to_string())
-        }
+        Kind::Element => property(work, at, &name),
         Kind::Utilization => {
-            let found = lookup(work, base(&id), Kind::Utilization, None, None, Some(&name));
-            found.ok().and_then(|pairs| pairs.first().map(|p| p.value.clone()))
+            let input = RuleInput { now: Some(Date::now().time()), ..RuleInput::default() };
+            let mut needs = Attrs::new();
+            work.cluster.rsc(at).def.utilization.unpack(&input, &mut needs, &mut None);
+            needs.get(&name).map(str::to_string)
         }
     };
     match value {
@@ -86,6 +85,40 @@ pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
         None => out.error(&format!("Attribute '{name}' not found for '{id}'")),
     }
     Ok(())
+}
+
+/// An attribute of the resource's element.
+fn property(work: &Work<'_>, at: usize, name: &str) -> Option<String> {
+    let attrs = &work.cluster.rsc(at).def.attrs;
+    attrs.iter().find(|(n, _)| **n == *name).map(|(_, value)| value.to_string())
+}
+
+/// The older form of `--get-parameter --element`, which says nothing about a missing attribute.
+pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+    let name = work.given.get("get-property").unwrap_or_default();
+    if let Some(value) = property(work, work.rsc()?, name) {
+        out.line(&value);
+        let list = Element::new("list").attr("name", "Properties").attr("count", 1);
+        out.xml(list.child(Element::new("item").attr("name", name).text(value)));
+    }
+    Ok(())
+}
+
+/// The older form of `--set-parameter --element`.
+pub(super) fn set_property(work: &mut Work<'_>) -> Result<(), ToolError> {
+    let given = work.given;
+    let Some(kind) = given.get("resource-type").filter(|kind| !kind.is_empty()) else {
+        return usage("Must specify -t with resource type");
+    };
+    let Some(value) = given.get("parameter-value").filter(|value| !value.is_empty()) else {
+        return usage("Must supply -v with new value");
+    };
+    let mut doc = Doc::new(kind);
+    let root = doc.root_id();
+    doc.set_attr(root, "id", &work.cluster.rsc(work.rsc()?).def.id);
+    doc.set_attr(root, given.get("set-property").unwrap_or_default(), value);
+    let (target, xml) = (Target::Section("resources".into()), doc.root().to_xml(Style::Compact));
+    work.commit(vec![Operation::Modify { target, xml, allow_create: false, score: false }])
 }
 
 /// The nvpairs of a resource; there may be none.
@@ -206,6 +239,7 @@ struct Change {
     id: String,
     /// Whether the message names the block, because it is new or was specified.
     show_set: bool,
+    step: Operation,
 }
 
 /// The name of the element that holds a resource.
@@ -228,6 +262,7 @@ pub(super) fn set(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let mut changes = Vec::new();
     let given = work.name.clone();
     update(work, at, &given, &name, value, kind, &mut HashSet::new(), &mut changes, out)?;
+    work.commit(changes.iter().map(|change| change.step.clone()).collect())?;
     let mut list = Element::new("resource-settings");
     for change in &changes {
         let rsc = work.cluster.rsc(change.rsc);
@@ -328,13 +363,13 @@ fn update(
         if kind == Kind::Params {
             check(work, &xml)?;
         }
-        work.cib.merge("resources", xml).map_err(refused)?;
+        let step = merging("resources", xml);
         let show_set = block.is_some() || set.is_some();
         let known = block.or(set.clone()).or_else(|| {
             let holder = work.cluster.doc.root().find_id(&pair_id)?.parent()?;
             holder.attr("id").map(str::to_string)
         });
-        changes.push(Change { rsc, set: known, id: pair_id, show_set });
+        changes.push(Change { rsc, set: known, id: pair_id, show_set, step });
         if work.given.has("recursive") && kind == Kind::Meta {
             seen.insert(rsc);
             for colocation in work.cluster.rsc(rsc).with_this.clone() {
@@ -418,6 +453,7 @@ pub(super) fn delete(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError
     } else {
         vec![at]
     };
+    let (mut steps, mut lines) = (Vec::new(), Vec::new());
     for rsc in list {
         let rsc_id = work.cluster.rsc(rsc).def.id.to_string();
         let found = search(work, &rsc_id, kind, what, out)?;
@@ -430,10 +466,11 @@ pub(super) fn delete(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError
         let root = doc.root_id();
         doc.set_attr(root, "id", &pair);
         doc.set_attr(root, "name", &name);
-        let xml = doc.root().to_xml(Style::Compact);
-        work.cib.delete("resources", xml).map_err(refused)?;
+        steps.push(deleting("resources", doc.root().to_xml(Style::Compact)));
         let set = set.as_ref().map(|s| format!(" set={s}")).unwrap_or_default();
-        out.line(&format!("Deleted '{rsc_id}' option: id={pair}{set} name={name}"));
+        lines.push(format!("Deleted '{rsc_id}' option: id={pair}{set} name={name}"));
     }
+    work.commit(steps)?;
+    lines.iter().for_each(|line| out.line(line));
     Ok(())
 }

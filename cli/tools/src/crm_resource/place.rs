@@ -1,11 +1,11 @@
 //! Moves resources, by constraints that the tool creates and removes.
 
 use cib_model::{ResourceKind, Role};
-use cib_store::{Operation, Target};
+use cib_store::Operation;
 use cib_xml::{Doc, Style, quoted};
 
-use super::{Work, refused, usage};
-use crate::cib::Cib;
+use super::{Work, usage};
+use crate::cib::{deleting, merging};
 use crate::dates::{Date, Duration};
 use crate::error::ToolError;
 use crate::exit;
@@ -34,6 +34,17 @@ fn ban_on(
     promoted: bool,
     out: &mut Out,
 ) -> Result<(), ToolError> {
+    let steps = banning(work, rsc, node, promoted, out)?;
+    work.commit(steps)
+}
+
+fn banning(
+    work: &Work<'_>,
+    rsc: &str,
+    node: &str,
+    promoted: bool,
+    out: &mut Out,
+) -> Result<Vec<Operation>, ToolError> {
     let end = lifetime(work, out)?;
     let doing = if promoted { "being promoted" } else { "running" };
     out.line(&format!(
@@ -45,7 +56,13 @@ fn ban_on(
     ));
     let role = role(work, promoted);
     let constraint = Preference { ban: true, rsc, node, role, end: end.as_deref() };
-    work.cib.merge("constraints", constraint.to_xml()).map_err(refused)
+    // A ban with a lifetime has a rule instead of a node, so the two forms cannot be merged.
+    let id = format!("cli-ban-{rsc}-on-{node}");
+    let earlier = work.cluster.doc.root().find_id(&id);
+    let is_other_form = earlier.is_some_and(|ban| ban.child("rule").is_some() != end.is_some());
+    let mut steps = Vec::from_iter(is_other_form.then(|| removing(&id, None)));
+    steps.push(merging("constraints", constraint.to_xml()));
+    Ok(steps)
 }
 
 fn role(work: &Work<'_>, promoted: bool) -> Option<&'static str> {
@@ -53,7 +70,7 @@ fn role(work: &Work<'_>, promoted: bool) -> Option<&'static str> {
 }
 
 fn promoted_only(work: &Work<'_>) -> bool {
-    work.given.has("promoted") || work.given.has("master")
+    work.given.has("promoted")
 }
 
 /// Nodes where a resource is active or promoted.
@@ -151,19 +168,20 @@ pub(super) fn move_to(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolErro
         return Err(ToolError::silent(exit::EXISTS));
     }
     let dest_name = work.cluster.node(dest).name.to_string();
-    clear_node(work, &name, None, false)?;
-    clear_node(work, &name, Some(&dest_name), true)?;
+    let mut steps = vec![
+        removing(&format!("cli-prefer-{name}"), None),
+        removing(&format!("cli-ban-{name}-on-{dest_name}"), None),
+    ];
     let end = lifetime(work, out)?;
     let role = role(work, promoted);
     let constraint =
         Preference { ban: false, rsc: &name, node: &dest_name, role, end: end.as_deref() };
-    work.cib.merge("constraints", constraint.to_xml()).map_err(refused)?;
+    steps.push(merging("constraints", constraint.to_xml()));
     if work.force && current != Some(dest) {
         match current {
             Some(current) => {
                 let node = work.cluster.node(current).name.to_string();
-                // The preference is kept even if this is refused.
-                let _ = ban_on(work, &name, &node, promoted, out);
+                steps.extend(banning(work, &name, &node, promoted, out)?);
             }
             None if active.len() > 1 => {
                 let state = if promoted { "promoted" } else { "active" };
@@ -180,56 +198,42 @@ pub(super) fn move_to(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolErro
             None => {}
         }
     }
-    Ok(())
+    work.commit(steps)
 }
 
-fn remove(cib: &mut dyn Cib, xml: String) -> Result<(), ToolError> {
-    match cib.delete("constraints", xml) {
-        Err(e) if e.exit_code() != exit::NOSUCH => Err(refused(e)),
-        _ => Ok(()),
+/// Deletes a location constraint if it exists; with `node`, only if it names that node.
+fn removing(id: &str, node: Option<&str>) -> Operation {
+    let mut doc = Doc::new("constraints");
+    let root = doc.root_id();
+    let location = doc.append_element(root, "rsc_location");
+    doc.set_attr(location, "id", id);
+    if let Some(node) = node {
+        doc.set_attr(location, "node", node);
     }
+    deleting("constraints", doc.root().to_xml(Style::Compact))
 }
 
 /// Removes constraints made by this tool, for one node or for all.
-fn clear_node(
-    work: &mut Work<'_>,
-    rsc: &str,
-    node: Option<&str>,
-    bans: bool,
-) -> Result<(), ToolError> {
-    let nodes: Vec<String> = match node {
-        Some(node) => vec![node.into()],
-        None => work.cluster.view.nodes.iter().map(|n| n.name.to_string()).collect(),
+fn clearing(work: &Work<'_>, node: Option<&str>) -> Vec<Operation> {
+    let rsc = &work.name;
+    let nodes: Vec<&str> = match node {
+        Some(node) => vec![node],
+        None => work.cluster.view.nodes.iter().map(|n| &*n.name).collect(),
     };
+    let prefer = format!("cli-prefer-{rsc}");
+    let mut steps = Vec::new();
     for node in nodes {
-        let xpath = format!(
-            "//rsc_location[@id={}][rule[@id={}]/expression[@attribute='#uname' and @value={}]]",
-            quoted(&format!("cli-prefer-{rsc}")),
+        steps.push(Operation::delete_xpath(format!(
+            "/cib/configuration/constraints/rsc_location[@id={}]\
+             [rule[@id={}]/expression[@attribute='#uname' and @value={}]]",
+            quoted(&prefer),
             quoted(&format!("cli-prefer-rule-{rsc}")),
-            quoted(&node)
-        );
-        let op = Operation::Delete { target: Target::XPath(xpath), xml: None };
-        match work.cib.apply(&op, false) {
-            Err(e) if e.exit_code() != exit::NOSUCH => return Err(refused(e)),
-            _ => {}
-        }
-        let location = |id: String, node: Option<&str>| {
-            let mut doc = Doc::new("constraints");
-            let root = doc.root_id();
-            let location = doc.append_element(root, "rsc_location");
-            doc.set_attr(location, "id", &id);
-            if let Some(node) = node {
-                doc.set_attr(location, "node", node);
-            }
-            doc.root().to_xml(Style::Compact)
-        };
-        if bans {
-            remove(work.cib.as_mut(), location(format!("cli-ban-{rsc}-on-{node}"), None))?;
-        }
-        let only = (!work.force).then_some(node.as_str());
-        remove(work.cib.as_mut(), location(format!("cli-prefer-{rsc}"), only))?;
+            quoted(node)
+        )));
+        steps.push(removing(&format!("cli-ban-{rsc}-on-{node}"), None));
+        steps.push(removing(&prefer, (!work.force).then_some(node)));
     }
-    Ok(())
+    steps
 }
 
 /// Ids of all location constraints, sorted.
@@ -248,12 +252,11 @@ fn location_ids(doc: &Doc) -> Vec<String> {
 pub(super) fn clear(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let before = location_ids(&work.cluster.doc);
     let node = work.node_name();
-    if work.given.has("expired") {
-        clear_expired(work, node.as_deref())?;
-    } else {
-        let name = work.name.clone();
-        clear_node(work, &name, node.as_deref(), true)?;
-    }
+    let steps = match work.given.has("expired") {
+        true => clearing_expired(work, node.as_deref()),
+        false => clearing(work, node.as_deref()),
+    };
+    work.commit(steps)?;
     let after = work.cib.read().map_err(|e| {
         ToolError::new(e.exit_code(), format!("Could not get modified CIB: {}", e.kind.text()))
     })?;
@@ -264,7 +267,7 @@ pub(super) fn clear(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError>
     Ok(())
 }
 
-fn clear_expired(work: &mut Work<'_>, node: Option<&str>) -> Result<(), ToolError> {
+fn clearing_expired(work: &Work<'_>, node: Option<&str>) -> Vec<Operation> {
     let now = Date::now().epoch();
     let mut over = Vec::new();
     for location in work.cluster.doc.root().descendants().filter(|n| n.name() == "rsc_location") {
@@ -301,15 +304,8 @@ fn clear_expired(work: &mut Work<'_>, node: Option<&str>) -> Result<(), ToolErro
             .and_then(|n| n.attr("end"))
             .and_then(Date::parse);
         if date.is_some_and(|end| end.epoch() < now) {
-            over.push(id.to_string());
+            over.push(removing(id, None));
         }
     }
-    for id in over {
-        let mut doc = Doc::new("constraints");
-        let root = doc.root_id();
-        let location = doc.append_element(root, "rsc_location");
-        doc.set_attr(location, "id", &id);
-        remove(work.cib.as_mut(), doc.root().to_xml(Style::Compact))?;
-    }
-    Ok(())
+    over
 }

@@ -35,6 +35,54 @@ pub(super) fn names(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
+/// Resources and colocations, in the form that Pacemaker's cluster test suite parses.
+pub(super) fn for_cts(cluster: &Cluster, out: &mut Out) {
+    let mut left: Vec<usize> = cluster.view.top.iter().rev().copied().collect();
+    while let Some(ix) = left.pop() {
+        let rsc = cluster.rsc(ix);
+        left.extend(rsc.children.iter().rev());
+        let def = &rsc.def;
+        let is_fence_device = def.class.as_deref() == Some("stonith");
+        // The bits are Pacemaker's.
+        let facts = [
+            (0, rsc.removed),
+            (1, rsc.managed),
+            (2, rsc.blocked),
+            (4, cib_model::is_true(crate::show::meta(rsc, "notify"))),
+            (5, rsc.unique),
+            (6, is_fence_device),
+            (7, rsc.promotable),
+            (16, rsc.failed),
+            (23, rsc.maintenance),
+        ];
+        let flags: u64 = facts.iter().map(|(bit, holds)| u64::from(*holds) << bit).sum();
+        let element = match def.kind {
+            ResourceKind::Primitive => "primitive",
+            ResourceKind::Group => "group",
+            ResourceKind::Clone => "clone",
+            ResourceKind::Bundle => "bundle",
+        };
+        let fields = [
+            element,
+            &rsc.id,
+            rsc.history_id.as_deref().unwrap_or(&rsc.id),
+            rsc.parent.map_or("NA", |parent| &cluster.rsc(parent).id),
+            def.provider.as_deref().unwrap_or("NA"),
+            def.class.as_deref().unwrap_or("(null)"),
+            def.agent.as_deref().unwrap_or("(null)"),
+            rsc.nodes.first().map_or("NA", |node| &cluster.node(*node).name),
+        ];
+        let needs_quorum = u8::from(!is_fence_device);
+        out.line(&format!("Resource: {} {needs_quorum} {flags} {flags:#018x}", fields.join(" ")));
+    }
+    let constraints = cib_model::section(cluster.doc.root(), "constraints");
+    for colocation in constraints.iter().flat_map(|all| all.children_named("rsc_colocation")) {
+        let names = ["id", "rsc", "with-rsc", "score", "rsc-role", "with-rsc-role"];
+        let fields = names.map(|name| colocation.attr(name).unwrap_or("NA"));
+        out.line(&format!("Constraint rsc_colocation {}", fields.join(" ")));
+    }
+}
+
 pub(super) fn locate(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let at = work.rsc()?;
@@ -231,7 +279,7 @@ pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
 
 pub(super) fn digests(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
-    let at = work.rsc()?;
+    let at = work.instance_here()?;
     let rsc = cluster.rsc(at);
     if rsc.def.kind != ResourceKind::Primitive {
         return Err(ToolError::silent(exit::ERROR));
@@ -318,7 +366,7 @@ pub(super) fn digests(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
 fn best_op(cluster: &Cluster, node: usize, ix: usize) -> Option<Node<'_>> {
     let node = cluster.node(node);
     let rsc = cluster.rsc(ix);
-    let history = rsc.history_id.as_deref().unwrap_or(&rsc.id);
+    let history = super::agent_name(rsc);
     let status = cluster.doc.root().child("status")?;
     let state =
         status.children_named("node_state").find(|s| s.attr("id") == Some(node.id.as_ref()))?;

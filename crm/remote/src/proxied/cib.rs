@@ -206,7 +206,7 @@ impl Wire<'_> {
                 (&Target::Whole, None, 0)
             }
             Operation::Patch { .. } | Operation::Upgrade { .. } | Operation::Transaction(_) => {
-                return Err("this change of the CIB can only be made on a cluster node".to_owned());
+                return Err(crm_api::ONLY_ON_CLUSTER_NODES.to_owned());
             }
         };
         let (section, is_xpath) = match target {

@@ -1,0 +1,366 @@
+//! Runs an agent on this machine, without the cluster: `--validate` and `--force-*`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use cib_model::{Attrs, ResourceKind, RuleInput};
+use crm_scheduler::overview::RscView;
+
+use super::{Work, agent_name, usage};
+use crate::agents::Agent;
+use crate::args::Given;
+use crate::child;
+use crate::dates::Date;
+use crate::error::ToolError;
+use crate::exit;
+use crate::output::{Element, Out};
+use crate::show::Cluster;
+
+/// Pacemaker's numbers for how an execution has ended.
+const DONE: i32 = 0;
+const TIMED_OUT: i32 = 2;
+const NOT_INSTALLED: i32 = 7;
+
+/// What to run, and for which resource.
+struct Call {
+    /// The resource, if it is a configured one.
+    resource: Option<String>,
+    class: String,
+    provider: Option<String>,
+    kind: String,
+    node: String,
+    params: Vec<(String, String)>,
+    /// Parameters given instead of the configured ones.
+    overrides: Vec<(String, String)>,
+    /// The value of `OCF_CHECK_LEVEL`.
+    check_level: Option<u32>,
+    timeout: Duration,
+}
+
+/// What an agent stands for that is not a program with the interface of OCF.
+enum Service {
+    Script(PathBuf),
+    Unit(String),
+}
+
+impl Service {
+    fn of(class: &str, name: &str) -> Option<Service> {
+        let script = Path::new("/etc/init.d").join(name);
+        match class {
+            "lsb" => Some(Service::Script(script)),
+            "service" if script.exists() => Some(Service::Script(script)),
+            "service" | "systemd" => Some(Service::Unit(cib_model::unit_name(name))),
+            _ => None,
+        }
+    }
+
+    fn command(&self, action: &str) -> Command {
+        match self {
+            Service::Script(path) => {
+                let mut command = Command::new(path);
+                command.arg(if action == "monitor" { "status" } else { action });
+                command
+            }
+            Service::Unit(unit) => {
+                let mut command = Command::new("systemctl");
+                let verb = if action == "monitor" { "is-active" } else { action };
+                command.args([verb, "--", unit]);
+                command
+            }
+        }
+    }
+
+    /// The exit status that an OCF agent would have: those of init scripts are in the Linux Standard Base,
+    /// "Init Script Actions", and those of systemctl are similar.
+    fn status(&self, action: &str, code: i32) -> i32 {
+        match (self, action, code) {
+            (_, _, 0) => 0,
+            // There is no such unit.
+            (Service::Unit(_), "monitor", 4) | (Service::Unit(_), _, 5) => 5,
+            (Service::Script(_), "monitor", 4) | (Service::Unit(_), "start" | "stop", _) => 1,
+            (_, "monitor", 1..=3) => 7,
+            _ => code,
+        }
+    }
+}
+
+/// The agent's action for a command.
+fn action(command: &str) -> &str {
+    match command {
+        "validate" => "validate-all",
+        "force-check" => "monitor",
+        other => other.strip_prefix("force-").unwrap_or(other),
+    }
+}
+
+/// The primitive whose agent is to run.
+fn target(command: &str, work: &Work<'_>) -> Result<usize, ToolError> {
+    let cluster = &work.cluster;
+    let mut at = work.instance_here()?;
+    let rsc = cluster.rsc(at);
+    if rsc.def.kind == ResourceKind::Clone {
+        let changes_role = matches!(command, "force-start" | "force-promote" | "force-demote");
+        if changes_role && rsc.partly_active && !work.force {
+            let text = format!(
+                "It is not safe to {command} {} here: the cluster reports it as active. Set \
+                 target-role=Stopped first, or use --force",
+                rsc.id
+            );
+            return Err(ToolError::new(exit::UNSAFE, text));
+        }
+        at = work.here(&rsc.children).or(rsc.children.first().copied()).unwrap_or(at);
+    }
+    let is_bundled = cluster.rsc(cluster.top(at, true)).def.kind == ResourceKind::Bundle;
+    let why = match cluster.rsc(at).def.kind {
+        _ if is_bundled => "is or belongs to a bundle",
+        ResourceKind::Primitive => return Ok(at),
+        _ => "is not a primitive; specify a resource inside it",
+    };
+    let text = format!("--{command} is not supported for {}, which {why}", work.name);
+    Err(ToolError::new(exit::UNIMPLEMENTED, text))
+}
+
+/// The timeout of an action in the configuration: that of the operation, or the default.
+fn configured_timeout(work: &Work<'_>, rsc: &RscView, action: &str) -> Option<String> {
+    let def = &rsc.def;
+    let op = def.ops.iter().filter(|op| *op.name == *action).min_by_key(|op| op.interval_ms);
+    let input = RuleInput {
+        now: Some(Date::now().time()),
+        agent: (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref()),
+        op: Some((action, 0)),
+        ..RuleInput::default()
+    };
+    let mut meta = Attrs::new();
+    op.iter().for_each(|op| op.meta.unpack(&input, &mut meta, &mut None));
+    work.cluster.model.op_defaults.unpack(&input, &mut meta, &mut None);
+    op.and_then(|op| op.timeout.as_deref()).or(meta.get("timeout")).map(str::to_owned)
+}
+
+fn timeout(text: Option<&str>) -> Duration {
+    Duration::from_millis(cib_model::timeout_ms(text).unsigned_abs().into())
+}
+
+/// The option's value, unless that is the first override: `--validate name=value`.
+fn check_level(command: &str, given: &Given) -> Result<Option<u32>, ToolError> {
+    let Some(text) = given.get(command).filter(|text| !text.contains('=')) else { return Ok(None) };
+    let level = text.parse().map(Some);
+    level.or_else(|_| usage(&format!("Invalid check level '{text}': give a number such as 10")))
+}
+
+fn overrides(command: &str, given: &Given) -> Result<Vec<(String, String)>, ToolError> {
+    let first = given.get(command).filter(|text| text.contains('='));
+    pairs(first.into_iter().chain(given.rest.iter().map(String::as_str)))
+}
+
+/// The parameters and meta-attributes of a resource, by the names that its agent gets them under.
+pub(crate) fn agent_params(
+    cluster: &Cluster,
+    ix: usize,
+    node: Option<&str>,
+) -> Vec<(String, String)> {
+    let (rsc, now) = (cluster.rsc(ix), Date::now().time());
+    let params = crm_scheduler::overview::parameters(cluster.model.clone(), now, &rsc.id, node);
+    let params = params.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+    let meta = rsc.meta.iter();
+    let meta = meta.map(|(n, v)| (format!("CRM_meta_{}", n.replace('-', "_")), v.to_string()));
+    params.chain(meta).collect()
+}
+
+/// Runs the agent of a configured resource.
+pub(super) fn configured(command: &str, work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+    let at = target(command, work)?;
+    let rsc = work.cluster.rsc(at);
+    let node = work.node_name().unwrap_or_else(crate::nvattrs::local_node);
+    let configured = configured_timeout(work, rsc, action(command));
+    let text = |value: &Option<cib_model::Str>| value.as_ref().map(|v| v.to_string());
+    let call = Call {
+        resource: Some(agent_name(rsc).to_owned()),
+        class: text(&rsc.def.class).unwrap_or_default(),
+        provider: text(&rsc.def.provider),
+        kind: text(&rsc.def.agent).unwrap_or_default(),
+        params: agent_params(&work.cluster, at, Some(&node)),
+        node,
+        overrides: overrides(command, work.given)?,
+        check_level: check_level(command, work.given)?,
+        timeout: timeout(work.given.get("timeout").or(configured.as_deref())),
+    };
+    call.run(command, out)
+}
+
+/// Runs an agent that the command line describes.
+pub(super) fn given(command: &str, given: &Given, out: &mut Out) -> Result<(), ToolError> {
+    let class = given.get("class").unwrap_or("ocf").to_string();
+    let Some(kind) = given.get("agent") else { return usage("--agent is needed with --class") };
+    let provider = given.get("provider").map(str::to_string);
+    if class == "ocf" && provider.is_none() {
+        return usage("--provider is needed with class ocf");
+    }
+    let call = Call {
+        resource: None,
+        class,
+        provider,
+        kind: kind.to_string(),
+        node: crate::nvattrs::local_node(),
+        params: pairs(given.all("option").into_iter())?,
+        overrides: overrides(command, given)?,
+        check_level: check_level(command, given)?,
+        timeout: timeout(given.get("timeout")),
+    };
+    call.run(command, out)
+}
+
+fn pairs<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<(String, String)>, ToolError> {
+    let pair = |text: &str| match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_string(), value.to_string())),
+        _ => usage(&format!("Error parsing '{text}' as a name=value pair")),
+    };
+    texts.map(pair).collect()
+}
+
+impl Call {
+    fn run(&self, command: &str, out: &mut Out) -> Result<(), ToolError> {
+        let Call { class, kind, .. } = self;
+        let provider = self.provider.as_deref().unwrap_or("heartbeat");
+        let action = action(command);
+        let is_plain = !kind.contains('/') && !provider.contains('/');
+        let service = Service::of(class, kind).filter(|_| is_plain);
+        let mut agent = match &service {
+            _ if class == "ocf" && is_plain => {
+                let agent = Agent { class: class.clone(), provider: None, name: kind.clone() };
+                agent.ocf_command(provider, action)
+            }
+            Some(service) if ["start", "stop", "monitor"].contains(&action) => {
+                service.command(action)
+            }
+            _ => {
+                let text = format!("--{command} is not supported for {class}:{kind}");
+                return Err(ToolError::new(exit::UNIMPLEMENTED, text));
+            }
+        };
+        let name = self.resource.as_deref().unwrap_or("test");
+        agent
+            .env("OCF_RA_VERSION_MAJOR", "1")
+            .env("OCF_RA_VERSION_MINOR", "1")
+            .env("OCF_RESOURCE_INSTANCE", name)
+            .env("OCF_RESOURCE_TYPE", kind)
+            .env("OCF_RESOURCE_PROVIDER", provider)
+            .env("OCF_EXIT_REASON_PREFIX", "ocf-exit-reason:")
+            .env("OCF_RESKEY_CRM_meta_on_node", &self.node)
+            .env("OCF_RESKEY_CRM_meta_timeout", self.timeout.as_millis().to_string())
+            .env("OCF_RESKEY_crm_feature_set", cib_model::FEATURE_SET)
+            .env("HA_debug", if out.verbose > 0 { "1" } else { "0" })
+            .env("LC_ALL", "C")
+            .envs(self.check_level.map(|level| ("OCF_CHECK_LEVEL", level.to_string())))
+            .envs((out.verbose > 1).then_some(("OCF_TRACE_RA", "1")));
+        // Without this, the agents' shell library only writes its messages to a terminal.
+        if crate::cib::env("OCF_TRACE_FILE").is_none() {
+            agent.env("OCF_TRACE_FILE", "/dev/stderr");
+        }
+        let params = self.params.iter().chain(&self.overrides).cloned().collect();
+        for (name, value) in crate::secrets::fill_in(name, params)? {
+            agent.env(format!("OCF_RESKEY_{name}"), value);
+        }
+        out.flush();
+        let (code, execution, stdout, stderr) = match child::run(&mut agent, self.timeout) {
+            Ok(child::Ended { status: Some(status), stdout, stderr }) => {
+                let code = status.code().unwrap_or(exit::ERROR);
+                (service.map_or(code, |service| service.status(action, code)), DONE, stdout, stderr)
+            }
+            Ok(child::Ended { status: None, stdout, stderr }) => {
+                (exit::ERROR, TIMED_OUT, stdout, stderr)
+            }
+            Err(e) => {
+                let program = Path::new(agent.get_program()).display();
+                (5, NOT_INSTALLED, String::new(), format!("{program}: {e}\n"))
+            }
+        };
+        self.report(command, (code, execution), (&stdout, &stderr), out);
+        if code == 0 { Ok(()) } else { Err(ToolError::silent(code)) }
+    }
+
+    fn report(
+        &self,
+        command: &str,
+        (code, execution): (i32, i32),
+        (stdout, stderr): (&str, &str),
+        out: &mut Out,
+    ) {
+        let Call { class, provider, kind, .. } = self;
+        let text = exit::exit_text(code);
+        let execution_text = crate::show::status_text(Some(execution));
+        let mut last_first = stderr.lines().rev();
+        let reason = last_first.find_map(|l| l.split_once("ocf-exit-reason:"));
+        let reason = reason.map(|(_, reason)| reason.trim());
+        let about = self.resource.as_ref().map_or(String::new(), |r| format!(" for {r}"));
+        let colon = provider.as_ref().map_or(String::new(), |p| format!(":{p}"));
+        let agent = format!("{class}{colon}:{kind}");
+        let why = reason.map_or(String::new(), |r| format!(": {r}"));
+        if out.verbose > 0 {
+            for (name, value) in &self.overrides {
+                let of = self.resource.as_deref().unwrap_or("test");
+                out.line(&format!(
+                    "Overriding the cluster configuration for '{of}' with '{name}' = '{value}'"
+                ));
+            }
+        }
+        out.line(&match execution {
+            DONE => format!("Operation {command}{about} ({agent}) returned {code} ({text}{why})"),
+            _ => format!(
+                "Operation {command}{about} ({agent}) could not be executed ({execution_text}{why})"
+            ),
+        });
+        let shown = out.verbose > 0 || (code != 0 && command != "validate");
+        if shown {
+            out.print(stdout);
+            out.print(stderr);
+        }
+        let mut xml = Element::new("resource-agent-action")
+            .attr("action", command)
+            .attr("class", class)
+            .attr("type", kind)
+            .maybe("rsc", self.resource.as_ref())
+            .maybe("provider", provider.as_ref());
+        let mut overrides = Element::new("overrides");
+        for (name, value) in &self.overrides {
+            let element = Element::new("override").maybe("rsc", self.resource.as_ref());
+            overrides.push(element.attr("name", name).attr("value", value));
+        }
+        xml.push(overrides);
+        xml.push(
+            Element::new("agent-status")
+                .attr("code", code)
+                .attr("message", text)
+                .maybe("exit_reason", reason)
+                .attr("execution_code", execution)
+                .attr("execution_message", execution_text),
+        );
+        if !stdout.is_empty() || !stderr.is_empty() {
+            let mut command = Element::new("command").attr("code", code);
+            for (source, text) in [("stdout", stdout), ("stderr", stderr)] {
+                if !text.is_empty() {
+                    command.push(Element::new("output").attr("source", source).raw(text));
+                }
+            }
+            xml.push(command);
+        }
+        out.xml(xml);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_has_the_exit_status_of_an_agent() {
+        let status = |class: &str, action: &str, codes: [i32; 4]| {
+            let service = Service::of(class, "web").unwrap();
+            codes.map(|code| service.status(action, code))
+        };
+        assert_eq!(status("systemd", "monitor", [0, 3, 4, 1]), [0, 7, 5, 7]);
+        assert_eq!(status("systemd", "start", [0, 1, 4, 5]), [0, 1, 1, 5]);
+        assert_eq!(status("lsb", "monitor", [0, 1, 3, 4]), [0, 7, 7, 1]);
+        assert_eq!(status("lsb", "stop", [0, 1, 3, 4]), [0, 1, 3, 4]);
+    }
+}
