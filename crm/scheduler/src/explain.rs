@@ -6,10 +6,12 @@
 //! answer is decisive, and the smallest one is the remedy.
 
 mod actions;
+mod bans;
 mod causes;
 mod change;
 mod facts;
 mod search;
+mod subject;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,12 +22,13 @@ use cib_schema::similar;
 use facts::Fact;
 use search::Goal;
 use serde::Serialize;
+use subject::Subject;
 
 use crate::actions::NO_NODE;
-use crate::base::{ActionFlags, NodeIx, RscFlags, RscIx, Variant};
+use crate::base::{ActionFlags, NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
 use crate::plan::Plan;
-use crate::status::{PlanFlags, Where};
+use crate::status::PlanFlags;
 pub use text::action_lines;
 
 /// The answer to "why is it (not) there?".
@@ -145,7 +148,7 @@ pub fn explain(
     node: Option<&str>,
 ) -> Result<Explanation, Unknown> {
     let plan = planned(model.clone(), now);
-    let rsc = plan.find_rsc(resource).ok_or_else(|| Unknown::Resource {
+    let subject = Subject::find(&plan, resource).ok_or_else(|| Unknown::Resource {
         id: resource.to_owned(),
         known: similar(resource, plan.rscs.iter().map(|r| &*r.id)).map(str::to_owned),
     })?;
@@ -156,7 +159,7 @@ pub fn explain(
             known: similar(name, plan.nodes.iter().map(|n| &*n.name)).map(str::to_owned),
         })?),
     };
-    Ok(Explainer { plan: &plan, rsc, asked }.explain(model, now))
+    Ok(Explainer { subject, asked }.explain(model, now))
 }
 
 /// What keeps a resource from running, or from being promoted.
@@ -208,7 +211,7 @@ pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
     let found = plan.find_rsc(resource)?;
     let outermost = plan.outermost(found);
     let rsc = if plan.is_clone(outermost) { outermost } else { found };
-    let verdict = Explainer { plan, rsc, asked: None }.verdict();
+    let verdict = Subject::of(plan, rsc).verdict();
     let causes: Vec<String> = causes::of(plan, rsc).into_iter().map(|fact| fact.text).collect();
     Some(match causes.is_empty() {
         true => verdict,
@@ -240,16 +243,15 @@ fn planned(model: Arc<Model>, now: Time) -> Ordered {
 }
 
 struct Explainer<'a> {
-    plan: &'a Ordered,
-    rsc: RscIx,
+    subject: Subject<'a>,
     asked: Option<NodeIx>,
 }
 
 impl Explainer<'_> {
     fn explain(&self, model: &Arc<Model>, now: Time) -> Explanation {
-        let plan = self.plan;
-        let causes = causes::of(plan, self.rsc);
-        let promotion = causes::of_promotion(plan, self.rsc);
+        let (subject, plan) = (&self.subject, self.subject.plan);
+        let causes = causes::of_all(plan, &subject.parts);
+        let promotion = causes::of_promotion(plan, subject.parts[0]);
         let wanted: Vec<NodeIx> = match self.asked {
             Some(node) => vec![node],
             None => plan.node_order.iter().rev().copied().collect(),
@@ -258,17 +260,17 @@ impl Explainer<'_> {
         let mut facts: Vec<Fact> = causes.iter().chain(&promotion).cloned().collect();
         let mut nodes = Vec::new();
         for node in &wanted {
-            let own = facts::of_node(plan, self.rsc, *node);
+            let own = facts::of_node(plan, subject.on(*node), *node);
             nodes.push(self.node(*node, &own));
             facts.extend(own);
         }
         // Facts about the nodes that were not asked about may be decisive too.
         for node in plan.node_order.iter().filter(|n| !wanted.contains(n)) {
-            facts.extend(facts::of_node(plan, self.rsc, *node));
+            facts.extend(facts::of_node(plan, subject.on(*node), *node));
         }
         changes.extend(facts.iter().filter_map(|f| f.change.clone()));
         let goal = self.goal(&promotion);
-        let found = search::search(plan, model, now, self.rsc, &goal, &changes);
+        let found = search::search(subject, model, now, &goal, &changes);
         let mut decisive: Vec<String> = Vec::new();
         let mut told = BTreeSet::new();
         for fact in &facts {
@@ -282,14 +284,18 @@ impl Explainer<'_> {
         all.extend(texts(&promotion));
         all.dedup();
         let mut explanation = Explanation {
-            resource: plan[self.rsc].id.to_string(),
+            resource: subject.name.to_string(),
             node: self.asked.map(|n| plan[n].name.to_string()),
             verdict: self.verdict(),
             causes: all,
             nodes,
             decisive,
             remedies: found.remedies,
-            actions: actions::of_resource(plan, self.rsc),
+            actions: subject
+                .parts
+                .iter()
+                .flat_map(|rsc| actions::of_resource(plan, *rsc))
+                .collect(),
         };
         if explanation.decisive.is_empty()
             && let Some(text) = self.tie()
@@ -301,9 +307,7 @@ impl Explainer<'_> {
 
     /// What would count as a different answer.
     fn goal(&self, promotion: &[Fact]) -> Goal {
-        let (plan, rsc) = (self.plan, self.rsc);
-        let chosen = places(plan, rsc);
-        let runs = search::runs_on(plan, rsc);
+        let (chosen, runs) = (self.subject.places(), self.subject.runs_on());
         match self.asked {
             Some(node) if runs.contains(&node) => Goal::NotOn(node),
             Some(node) => Goal::On(node),
@@ -314,51 +318,31 @@ impl Explainer<'_> {
     }
 
     fn node(&self, node: NodeIx, facts: &[Fact]) -> NodeExplanation {
-        let (plan, leaf) = (self.plan, facts::leaf(self.plan, self.rsc, node));
+        let (subject, plan) = (&self.subject, self.subject.plan);
+        let leaf = facts::leaf(plan, subject.on(node), node);
         let score = plan[leaf].allowed.score(node);
+        let roles = facts::against_promotion(plan, leaf, node);
         NodeExplanation {
             name: plan[node].name.to_string(),
             score: score.map(readable_score).map(|s| s.to_string()),
-            active: active(plan, self.rsc).contains(&node),
-            chosen: places(plan, self.rsc).contains(&node),
-            reasons: facts.iter().map(Fact::line).collect(),
+            active: subject.active().contains(&node),
+            chosen: subject.places().contains(&node),
+            reasons: facts.iter().map(Fact::line).chain(roles).collect(),
         }
     }
 
     fn verdict(&self) -> String {
-        let (plan, rsc) = (self.plan, self.rsc);
-        let (now, then) = (active(plan, rsc), search::runs_on(plan, rsc));
-        let id = &plan[rsc].id;
-        let kept = !plan[rsc].is(RscFlags::MANAGED) && plan.is_primitive(rsc);
-        let mut text = match (&now[..], &then[..]) {
-            ([], []) => format!("{id} is stopped and will stay stopped."),
-            ([], to) => format!("{id} is stopped and will start on {}.", names(plan, to)),
-            (from, []) if kept => {
-                format!("{id} is on {} and will be left as it is.", names(plan, from))
-            }
-            (from, []) => format!("{id} is on {} and will stop.", names(plan, from)),
-            (from, to) if same(from, to) => format!("{id} runs on {}.", names(plan, from)),
-            (from, to) => {
-                format!("{id} is on {} and will move to {}.", names(plan, from), names(plan, to))
-            }
-        };
-        let promoted = promoted(plan, rsc);
-        if plan.is_promotable(rsc) {
-            text.push_str(&match &promoted[..] {
-                [] => " No instance will be promoted.".to_owned(),
-                some => format!(" Promoted: {}.", names(plan, some)),
-            });
-        }
-        if let Some(node) = self.asked.filter(|n| !then.contains(n)) {
-            text.push_str(&format!(" It will not run on {}.", plan[node].name));
+        let mut text = self.subject.verdict();
+        if let Some(node) = self.asked.filter(|n| !self.subject.afterwards().contains(n)) {
+            text.push_str(&format!(" It will not run on {}.", self.subject.plan[node].name));
         }
         text
     }
 
     /// The tie-break between equal scores.
     fn tie(&self) -> Option<String> {
-        let (plan, rsc) = (self.plan, self.rsc);
-        let leaf = facts::leaf(plan, rsc, self.asked?);
+        let plan = self.subject.plan;
+        let leaf = facts::leaf(plan, self.subject.on(self.asked?), self.asked?);
         let chosen = plan[leaf].assigned_node()?;
         let asked = self.asked.filter(|n| *n != chosen)?;
         let row = &plan[leaf].allowed;
@@ -383,7 +367,10 @@ fn primitives(plan: &Ordered, rsc: RscIx) -> Vec<RscIx> {
 }
 
 fn collect(plan: &Ordered, rsc: RscIx, of: impl Fn(RscIx) -> Vec<NodeIx>) -> Vec<NodeIx> {
-    let mut nodes: Vec<NodeIx> = primitives(plan, rsc).into_iter().flat_map(of).collect();
+    by_name(plan, primitives(plan, rsc).into_iter().flat_map(of).collect())
+}
+
+fn by_name(plan: &Ordered, mut nodes: Vec<NodeIx>) -> Vec<NodeIx> {
     nodes.sort_by(|a, b| plan[*a].name.cmp(&plan[*b].name));
     nodes.dedup();
     nodes
@@ -397,14 +384,6 @@ fn active(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
 /// Where it was assigned to, whether or not it can start there.
 fn places(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
     collect(plan, rsc, |p| plan[p].assigned_node().into_iter().collect())
-}
-
-fn promoted(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
-    let place = |p: RscIx| plan.location(p, Where::Assigned).into_iter().collect();
-    collect(plan, rsc, |p| match plan[p].next_role {
-        cib_model::Role::Promoted => place(p),
-        _ => Vec::new(),
-    })
 }
 
 fn same(a: &[NodeIx], b: &[NodeIx]) -> bool {

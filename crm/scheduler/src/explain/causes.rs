@@ -6,7 +6,9 @@ use cib_model::{Constraint, INFINITY, NoQuorumPolicy, Role, Str, readable_score}
 
 use super::change::Change;
 use super::facts::{self, Fact};
+use super::{bans, subject};
 use crate::base::{ActionIx, OrderFlags, RscFlags, RscIx, task};
+use crate::constraints::Coloc;
 use crate::ordering::Ordered;
 use crate::status::Where;
 
@@ -19,8 +21,14 @@ fn cause(text: String, change: Option<Change>) -> Fact {
 
 /// What prevents `rsc` from running or being managed.
 pub(super) fn of(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
+    of_all(plan, &[rsc])
+}
+
+/// The same for several instances of a resource.
+pub(super) fn of_all(plan: &Ordered, instances: &[RscIx]) -> Vec<Fact> {
     let mut found = Vec::new();
-    Causes { plan, seen: BTreeSet::new(), found: &mut found }.collect(rsc, 0);
+    let mut causes = Causes { plan, seen: BTreeSet::new(), found: &mut found };
+    instances.iter().for_each(|rsc| causes.collect(*rsc, 0));
     found
 }
 
@@ -45,6 +53,27 @@ impl Causes<'_> {
         for part in super::primitives(self.plan, rsc) {
             self.own(part);
             self.waits(part, depth);
+            self.lacks_promoted(part);
+        }
+    }
+
+    /// A colocation with the promoted role of a clone in which no instance gets it.
+    fn lacks_promoted(&mut self, rsc: RscIx) {
+        let plan = self.plan;
+        let is_unmet = |coloc: &&Coloc| {
+            bans::role(plan, coloc) == Some(Role::Promoted) && bans::hosts(plan, coloc).is_empty()
+        };
+        for coloc in bans::with_clones(plan, rsc).filter(is_unmet) {
+            let (id, primary) = (facts::configured(plan, coloc.dependent), &plan[coloc.primary].id);
+            let text = format!(
+                "{id} must run where {primary} is promoted (colocation {}), and no instance can be",
+                coloc.id
+            );
+            self.add(text, None);
+            // Without their remedies: to lift a ban on promotion may promote outdated data.
+            for fact in of_promotion(plan, coloc.primary).into_iter().skip(1) {
+                self.add(format!("{primary}, {}", fact.told(plan)), None);
+            }
         }
     }
 
@@ -179,9 +208,9 @@ impl Causes<'_> {
 
 /// Why no instance of a promotable clone will be promoted; empty if one will be.
 pub(super) fn of_promotion(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
-    let clone = plan.outermost(rsc);
+    let Some(clone) = subject::promotable(plan, rsc) else { return Vec::new() };
     let parts = super::primitives(plan, clone);
-    if !plan.is_promotable(rsc) || parts.iter().any(|p| plan[*p].next_role == Role::Promoted) {
+    if parts.iter().any(|p| plan[*p].next_role == Role::Promoted) {
         return Vec::new();
     }
     let mut facts =
@@ -205,19 +234,7 @@ pub(super) fn of_promotion(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
             text: format!("{}: {text}", plan[node].name),
             change: None,
         });
-        // A ban of the promoted role from a node is a constraint on the clone.
-        for at in &plan.constraints_of(clone).locations {
-            let con = &plan.locations[*at];
-            let here = con.nodes.iter().find(|(n, s)| *n == node && *s < 0);
-            if let Some((_, score)) = here.filter(|_| con.role == Role::Promoted) {
-                facts.push(Fact {
-                    node: Some(node),
-                    score: Some(*score),
-                    text: format!("constraint {} on the promoted role", con.id),
-                    change: Some(Change::RemoveConstraint(con.id.clone())),
-                });
-            }
-        }
+        facts.extend(facts::on_promoted_role(plan, clone, node));
     }
     facts
 }

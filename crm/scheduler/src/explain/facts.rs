@@ -1,6 +1,6 @@
 //! Reasons for and against a node, each with the change that would remove it.
 
-use cib_model::{Constraint, Role, Str, readable_score};
+use cib_model::{Constraint, INFINITY, Role, Str, readable_score};
 
 use super::Line;
 use super::change::{Change, is_of};
@@ -58,14 +58,14 @@ pub(super) fn leaf(plan: &Ordered, rsc: RscIx, node: NodeIx) -> RscIx {
     next.map_or(rsc, |next| leaf(plan, next, node))
 }
 
-fn instance(plan: &Ordered, instances: &[RscIx], node: NodeIx) -> Option<RscIx> {
-    let is_at = |r: &&RscIx| {
-        super::places(plan, **r).contains(&node) || super::active(plan, **r).contains(&node)
-    };
+pub(super) fn instance(plan: &Ordered, instances: &[RscIx], node: NodeIx) -> Option<RscIx> {
+    let goes_there = |r: &&RscIx| super::places(plan, **r).contains(&node);
+    let is_at = |r: &&RscIx| super::active(plan, **r).contains(&node);
     let free = |r: &&RscIx| super::places(plan, **r).is_empty();
     instances
         .iter()
-        .find(is_at)
+        .find(goes_there)
+        .or_else(|| instances.iter().find(is_at))
         .or_else(|| instances.iter().find(free))
         .or(instances.first())
         .copied()
@@ -76,7 +76,10 @@ pub(super) fn of_node(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
     let leaf = leaf(plan, rsc, node);
     let mut facts = of_state(plan, node);
     let mut seen: Vec<&Contribution> = Vec::new();
-    for c in plan.reasons.of(leaf, node).filter(|c| c.score != 0) {
+    let is_banned = plan[leaf].allowed.score(node).is_some_and(|score| score <= -INFINITY);
+    // A ban may have been taken back, because it would have left no node.
+    let counts = |c: &&Contribution| c.score != 0 && (is_banned || c.score > -INFINITY);
+    for c in plan.reasons.of(leaf, node).filter(counts) {
         // The same thing is said once; a group's members each add the stickiness of their own.
         if seen.iter().any(|s| s.why == c.why && s.score == c.score) {
             continue;
@@ -85,6 +88,9 @@ pub(super) fn of_node(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
         facts.push(fact(plan, leaf, c));
     }
     facts.extend(promotion(plan, leaf, node));
+    if is_banned {
+        super::bans::add(plan, leaf, node, &mut facts);
+    }
     facts
 }
 
@@ -115,9 +121,41 @@ pub(super) fn promotion_score(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Optio
 
 fn promotion(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<Fact> {
     let (name, value) = promotion_score(plan, rsc, node).filter(|_| plan.is_promotable(rsc))?;
-    let score = Some(cib_model::parse_score(value)?);
+    let score = Some(cib_model::parse_score(value).filter(|score| *score >= 0)?);
     let text = format!("promotion score set by the agent ({name})");
     Some(Fact { node: Some(node), score, text, change: None })
+}
+
+/// The location constraints that count against promoting an instance of `clone` on a node.
+pub(super) fn on_promoted_role(plan: &Ordered, clone: RscIx, node: NodeIx) -> Vec<Fact> {
+    let all = plan.constraints_of(clone).locations.iter().map(|at| &plan.locations[*at]);
+    let against = all.filter(|con| con.role == Role::Promoted).filter_map(|con| {
+        let (_, score) = con.nodes.iter().find(|(n, score)| *n == node && *score < 0)?;
+        let id = configured_location(plan, &con.id).map_or(&con.id, |location| &location.id);
+        Some(Fact {
+            node: Some(node),
+            score: Some(*score),
+            text: format!("constraint {id} on the promoted role"),
+            change: location(plan, clone, node, &con.id).1,
+        })
+    });
+    against.collect()
+}
+
+/// What counts against promoting an instance on a node. It is no part of the node's score.
+pub(super) fn against_promotion(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Line> {
+    let Some(clone) = super::subject::promotable(plan, rsc) else { return Vec::new() };
+    let own = promotion_score(plan, rsc, node).and_then(|(name, value)| {
+        let score = cib_model::parse_score(value).filter(|score| *score < 0)?;
+        Some((score, format!("the score set by the agent ({name})")))
+    });
+    let constraints = on_promoted_role(plan, clone, node).into_iter();
+    let all = own.into_iter().chain(constraints.filter_map(|fact| Some((fact.score?, fact.text))));
+    let line = |(score, text)| Line {
+        score: None,
+        text: format!("for promotion {}: {text}", readable_score(score)),
+    };
+    all.map(line).collect()
 }
 
 fn of_state(plan: &Ordered, node: NodeIx) -> Vec<Fact> {
@@ -151,7 +189,7 @@ fn of_state(plan: &Ordered, node: NodeIx) -> Vec<Fact> {
     facts
 }
 
-fn fact(plan: &Ordered, rsc: RscIx, c: &Contribution) -> Fact {
+pub(super) fn fact(plan: &Ordered, rsc: RscIx, c: &Contribution) -> Fact {
     let (text, change) = words(plan, rsc, c.node, &c.why);
     Fact { node: Some(c.node), score: Some(c.score), text, change }
 }
@@ -197,16 +235,19 @@ pub(super) fn configured(plan: &Ordered, rsc: RscIx) -> Str {
     plan[rsc].def.id.clone()
 }
 
-fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Option<Change>) {
-    let found = plan.model.constraints.iter().find_map(|c| match c {
+fn configured_location<'a>(plan: &'a Ordered, id: &Str) -> Option<&'a cib_model::Location> {
+    plan.model.constraints.iter().find_map(|c| match c {
         // A rule is known by its own id.
         Constraint::Location(l) => {
             let rule = l.rule.as_ref().is_some_and(|r| r.id == *id);
             (rule || is_of(c, id)).then_some(l)
         }
         _ => None,
-    });
-    let Some(location) = found else {
+    })
+}
+
+fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Option<Change>) {
+    let Some(location) = configured_location(plan, id) else {
         let sick = plan[node].attrs.iter().filter(|(name, _)| name.starts_with("#health"));
         let sick: Vec<String> = sick.map(|(name, value)| format!("{name}={value}")).collect();
         return (
@@ -229,19 +270,17 @@ fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Opti
     (format!("location constraint {id}{rule}"), Some(Change::RemoveConstraint(id.clone())))
 }
 
-fn colocation(plan: &Ordered, rsc: RscIx, id: &Str) -> (String, Option<Change>) {
-    let mut own = vec![rsc];
-    while let Some(parent) = plan[own[own.len() - 1]].parent {
-        own.push(parent);
-    }
+/// The resource, and all that it is part of.
+pub(super) fn ancestry(plan: &Ordered, rsc: RscIx) -> Vec<RscIx> {
+    std::iter::successors(Some(rsc), |rsc| plan[*rsc].parent).collect()
+}
+
+pub(super) fn colocation(plan: &Ordered, rsc: RscIx, id: &Str) -> (String, Option<Change>) {
+    let own = ancestry(plan, rsc);
     let of_id = || plan.colocs.iter().filter(|c| c.id == *id);
-    let where_is = |other: RscIx| match &super::places(plan, other)[..] {
-        [] => format!("{}, which is not running", plan[other].id),
-        nodes => format!("{} (on {})", plan[other].id, super::names(plan, nodes)),
-    };
     let with = of_id().find(|c| own.contains(&c.dependent)).map(|c| {
         let apart = if c.score < 0 { "apart from" } else { "together with" };
-        format!("{apart} {}", where_is(c.primary))
+        format!("{apart} {}", super::bans::primary_text(plan, c))
     });
     let text = with.or_else(|| {
         let c = of_id().find(|c| own.contains(&c.primary))?;
@@ -259,7 +298,7 @@ fn colocation(plan: &Ordered, rsc: RscIx, id: &Str) -> (String, Option<Change>) 
     }
 }
 
-fn failed(plan: &Ordered, rsc: RscIx, node: NodeIx, what: &str) -> String {
+pub(super) fn failed(plan: &Ordered, rsc: RscIx, node: NodeIx, what: &str) -> String {
     let family = |other: RscIx| other == rsc || configured(plan, other) == configured(plan, rsc);
     let found = plan.failed.iter().rev().find(|f| f.node == node && family(f.rsc));
     let Some(found) = found else { return what.to_owned() };

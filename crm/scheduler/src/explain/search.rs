@@ -6,8 +6,9 @@ use std::sync::Arc;
 use cib_model::{Model, Role, Str, Time};
 
 use super::change::Change;
-use super::{Remedy, Step, names, places, planned, promoted, same};
-use crate::base::{ActionFlags, NodeIx, RscIx, Variant, task};
+use super::subject::{Subject, runs_on};
+use super::{Remedy, Step, names, planned, same};
+use crate::base::{NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
 
 /// Maximum number of plans made for one explanation.
@@ -32,14 +33,14 @@ pub(super) enum Goal {
 
 impl Goal {
     /// Whether a plan reaches it. Node numbers are the same in all plans of one configuration.
-    fn is_met(&self, plan: &Ordered, rsc: RscIx) -> bool {
-        let runs = runs_on(plan, rsc);
+    fn is_met(&self, subject: &Subject<'_>) -> bool {
+        let runs = subject.runs_on();
         match self {
             Goal::Somewhere => !runs.is_empty(),
             Goal::On(node) => runs.contains(node),
             Goal::NotOn(node) => !runs.contains(node),
-            Goal::Otherwise(nodes) => !same(&places(plan, rsc), nodes),
-            Goal::Promoted => !promoted(plan, rsc).is_empty(),
+            Goal::Otherwise(nodes) => !same(&subject.places(), nodes),
+            Goal::Promoted => !subject.promoted().is_empty(),
         }
     }
 
@@ -58,36 +59,15 @@ pub(super) struct Found {
     pub(super) remedies: Vec<Remedy>,
 }
 
-/// Where a resource runs once the plan is carried out: assigned, and able to start.
-pub(super) fn runs_on(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
-    super::collect(plan, rsc, |p| {
-        let r = &plan[p];
-        let Some(node) = r.assigned_node() else { return Vec::new() };
-        let start = plan.first_action(p, task::START, Some(node));
-        let can = match start {
-            Some(start) if r.active.contains(&node) => {
-                plan[start].any(ActionFlags::RUNNABLE | ActionFlags::OPTIONAL)
-            }
-            Some(start) => {
-                plan[start].is(ActionFlags::RUNNABLE) && !plan[start].is(ActionFlags::OPTIONAL)
-            }
-            None => r.active.contains(&node),
-        };
-        let runs = r.next_role > Role::Stopped && can;
-        if runs { vec![node] } else { Vec::new() }
-    })
-}
-
 /// Tries the changes one by one; if none is sufficient, all at once, then drops those not needed.
 pub(super) fn search(
-    before: &Ordered,
+    subject: &Subject<'_>,
     model: &Arc<Model>,
     now: Time,
-    rsc: RscIx,
     goal: &Goal,
     changes: &BTreeSet<Change>,
 ) -> Found {
-    let id = before[rsc].id.clone();
+    let (before, id, rsc) = (subject.plan, &subject.name, subject.parts[0]);
     let mut found = Found::default();
     let mut candidates: Vec<Change> = changes.iter().cloned().collect();
     let prefer = |node: NodeIx| {
@@ -105,7 +85,7 @@ pub(super) fn search(
         let mut changed = (**model).clone();
         set.iter().for_each(|c| c.apply(&mut changed));
         let plan = planned(Arc::new(changed), now);
-        let met = plan.find_rsc(&id).is_some_and(|r| goal.is_met(&plan, r));
+        let met = Subject::find(&plan, id).is_some_and(|subject| goal.is_met(&subject));
         met.then_some(plan)
     };
     candidates.truncate(TRIES_MAX / 2);
@@ -113,7 +93,7 @@ pub(super) fn search(
         if let Some(plan) = attempt(std::slice::from_ref(change)) {
             found.single.insert(change.clone());
             if goal.needs_remedy() && found.remedies.len() < REMEDIES_MAX {
-                found.remedies.push(remedy(before, &plan, rsc, std::slice::from_ref(change)));
+                found.remedies.push(remedy(before, &plan, id, std::slice::from_ref(change)));
             }
         }
     }
@@ -128,16 +108,15 @@ pub(super) fn search(
             }
         }
         if let Some(plan) = attempt(&needed) {
-            found.remedies.push(remedy(before, &plan, rsc, &needed));
+            found.remedies.push(remedy(before, &plan, id, &needed));
         }
     }
     found
 }
 
-fn remedy(before: &Ordered, after: &Ordered, rsc: RscIx, changes: &[Change]) -> Remedy {
+fn remedy(before: &Ordered, after: &Ordered, id: &str, changes: &[Change]) -> Remedy {
     let step = |c: &Change| Step { text: c.text(), command: c.command() };
-    let id = before[rsc].id.clone();
-    let there = after.find_rsc(&id).map(|r| (runs_on(after, r), promoted(after, r)));
+    let there = Subject::find(after, id).map(|subject| (subject.runs_on(), subject.promoted()));
     let result = match there {
         Some((runs, promoted)) if !promoted.is_empty() => {
             format!("{id} runs on {}, promoted on {}", names(after, &runs), names(after, &promoted))
@@ -149,7 +128,7 @@ fn remedy(before: &Ordered, after: &Ordered, rsc: RscIx, changes: &[Change]) -> 
     let mut follows = Vec::new();
     for (other, place) in &new {
         let was = old.get(other).cloned().unwrap_or_default();
-        let inside = after.find_rsc(other).is_some_and(|o| is_part(after, o, &id));
+        let inside = after.find_rsc(other).is_some_and(|o| is_part(after, o, id));
         if was != *place && !inside {
             let text = |p: &(Option<Str>, Role)| match p {
                 (None, _) => "stopped".to_owned(),
@@ -163,7 +142,9 @@ fn remedy(before: &Ordered, after: &Ordered, rsc: RscIx, changes: &[Change]) -> 
 }
 
 fn is_part(plan: &Ordered, rsc: RscIx, of: &str) -> bool {
-    *plan[rsc].id == *of || plan[rsc].parent.is_some_and(|p| is_part(plan, p, of))
+    *plan[rsc].id == *of
+        || *plan[rsc].def.id == *of
+        || plan[rsc].parent.is_some_and(|p| is_part(plan, p, of))
 }
 
 type Placement = BTreeMap<Str, (Option<Str>, Role)>;
