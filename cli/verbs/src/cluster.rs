@@ -11,11 +11,11 @@ mod local;
 mod node;
 mod remote;
 mod setup;
+mod stop;
 mod watch;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::bail;
 use clap::Subcommand;
@@ -26,21 +26,14 @@ use serde::Serialize;
 
 use crate::cib::read_cib;
 use crate::session::Session;
-use crate::{note, print_done, print_json, verify};
-
-/// How often `stop` looks for something that prevents it.
-const DECISION_LOOKS: u32 = 20;
-const DECISION_PAUSE: Duration = Duration::from_millis(50);
+use crate::{print_json, verify};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
     /// Show members, votes and links
     Status,
-    /// Make this node leave the cluster, after moving or stopping its resources
-    Stop {
-        #[arg(long, hide = true)]
-        all: bool,
-    },
+    /// Move or stop the resources of this node, and wait until it has left the cluster
+    Stop(stop::Args),
     /// Load corosync.conf again on all nodes, or on none if one of them cannot
     ///
     /// Each node reads its own file, so change it on all of them first.
@@ -112,17 +105,10 @@ struct ShownLink {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Status => status(session).map(|_| ()),
-        Verb::Stop { all } => {
-            local::refuse_all(all)?;
+        Verb::Stop(args) => {
+            local::refuse_all(args.all)?;
             ensure_may_leave(session, None)?;
-            // A remote node that no cluster is connected to can answer nothing else.
-            session.ask(Request::Shutdown)?;
-            let text = "Stopping: this node will leave once its resources have moved or stopped.";
-            print_done(session.json, "leaving", &[&local::own_name()], text);
-            if let Some(why) = detained(session) {
-                note(session.json, &format!("It cannot leave yet: {why}"));
-            }
-            Ok(())
+            stop::run(session, &args, &crm_ipc::socket_path())
         }
         Verb::Reload => reload(session, None, false, ""),
         Verb::Rekey => reload(session, None, true, ""),
@@ -142,20 +128,6 @@ fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()>
     // A connection breaks if an answer takes too long, and the node has to be able to leave all the same.
     let Ok(mut other) = Session::connect(session.json) else { return Ok(()) };
     disruption::ensure_may_leave(&mut other, node)
-}
-
-/// Waits until the cluster has decided what to do about a node that is to leave. Returns what
-/// prevents it, if anything does.
-fn detained(session: &mut Session) -> Option<String> {
-    for _ in 0..DECISION_LOOKS {
-        // The connection breaks when the node has left.
-        let info = session.info().ok()?;
-        if let Some((_, why)) = info.detained.into_iter().find(|(node, _)| *node == info.name) {
-            return Some(why);
-        }
-        std::thread::sleep(DECISION_PAUSE);
-    }
-    None
 }
 
 /// Changes corosync.conf in the running cluster. With `text` or `new_key`, all members replace their
@@ -252,35 +224,4 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         outln!("  link {} ({}): {state}", link.number, link.address);
     }
     Ok(status)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::{Read, Write};
-    use std::os::unix::net::UnixListener;
-
-    use crm_ipc::{Client, decode, encode};
-
-    use super::*;
-
-    #[test]
-    fn a_daemon_that_answers_nothing_else_can_be_stopped() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
-        let listener = UnixListener::bind(&path).unwrap();
-        let daemon = std::thread::spawn(move || {
-            let (mut tool, _) = listener.accept().unwrap();
-            let mut length = [0; 4];
-            tool.read_exact(&mut length).unwrap();
-            let mut body = vec![0; u32::from_le_bytes(length) as usize];
-            tool.read_exact(&mut body).unwrap();
-            tool.write_all(&encode(&Response::Done).unwrap()).unwrap();
-            decode::<Request>(&body).unwrap()
-        });
-        let mut session = Session::over(Client::connect_to(&path).unwrap(), false);
-        // Without it, the daemon of this machine would be asked as well.
-        session.force = true;
-        run(&mut session, Verb::Stop { all: false }).unwrap();
-        assert_eq!(daemon.join().unwrap(), Request::Shutdown);
-    }
 }

@@ -289,7 +289,7 @@ impl Stage {
                 (0..2).try_for_each(|_| Ok(lab.spawn(&host_name(*host), &["sh", "-c", &hog])?))
             }
             Kind::Operator(Command::Leave(host)) => {
-                self.run(&host_name(*host), "systole cluster stop");
+                self.run(&host_name(*host), "systole cluster stop --no-wait");
                 Ok(())
             }
             Kind::Operator(command) => {

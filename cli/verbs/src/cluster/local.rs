@@ -268,6 +268,12 @@ fn is_active() -> anyhow::Result<bool> {
     Ok(status.context("cannot run systemctl")?.success())
 }
 
+/// Whether systemd has yet to finish stopping the daemon's unit.
+pub(super) fn is_unit_stopping() -> bool {
+    let state = || Command::new("systemctl").args(["is-active", UNIT]).output();
+    has_systemd() && state().is_ok_and(|state| state.stdout.starts_with(b"deactivating"))
+}
+
 fn change_service(action: &str, service: &Service, json: bool) -> anyhow::Result<()> {
     refuse_all(service.all)?;
     let (outcome, text) = systemctl(action, json)?;

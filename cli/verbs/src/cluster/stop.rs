@@ -1,0 +1,164 @@
+//! `systole cluster stop`: has this node leave the cluster, and waits until its daemon has exited.
+
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use cli_operator::edit::refusal;
+use crm_api::{Request, exit};
+use nix::sys::signal::kill;
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use nix::unistd::Pid;
+
+use super::local;
+use crate::session::Session;
+use crate::{note, print_done};
+
+/// The default of `--wait`, in seconds: longer than the default of `shutdown-escalation`.
+const TIMEOUT_S: &str = "1800";
+/// How long `--no-wait` looks for something that prevents the node from leaving.
+const DECISION_TIME: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(50);
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How long to wait until the node has stopped; after that, the exit status is 124
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
+    #[arg(default_value = TIMEOUT_S, default_missing_value = TIMEOUT_S)]
+    wait: u64,
+    /// Return once the node has begun to stop
+    #[arg(long, conflicts_with = "wait")]
+    no_wait: bool,
+    #[arg(long, hide = true)]
+    pub(super) all: bool,
+}
+
+/// Stops the daemon of the session, which listens at `socket`.
+pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
+    let daemon = Daemon::at(socket);
+    // A remote node that no cluster is connected to can answer nothing else.
+    session.ask(Request::Shutdown)?;
+    let (name, began) = (local::own_name(), Instant::now());
+    let text = "Stopping: this node will leave once its resources have moved or stopped.";
+    if args.no_wait {
+        print_done(session.json, "leaving", &[&name], text);
+    } else if !session.json {
+        outln!("{text}");
+    }
+    let timeout = if args.no_wait { DECISION_TIME } else { Duration::from_secs(args.wait) };
+    let mut obstacle = None;
+    while daemon.is_running() {
+        // The connection breaks shortly before the daemon exits.
+        let info = session.info().ok();
+        let found = info.and_then(|i| i.detained.into_iter().find(|(node, _)| *node == i.name));
+        let found = found.map(|(_, why)| why);
+        if let Some(why) = found.as_ref().filter(|_| found != obstacle) {
+            note(session.json, &format!("It cannot leave yet: {why}"));
+        }
+        obstacle = found;
+        let is_late = began.elapsed() >= timeout;
+        if args.no_wait && (is_late || obstacle.is_some()) {
+            break;
+        } else if is_late {
+            let why = obstacle.unwrap_or_else(|| "see 'systole status'".to_owned());
+            let reason =
+                format!("{name} has not stopped within {} s, and keeps trying: {why}", args.wait);
+            return Err(refusal(exit::TIMEOUT, reason));
+        }
+        std::thread::sleep(POLL);
+    }
+    if !args.no_wait {
+        // systemd notices the exit a moment later.
+        while local::is_unit_stopping() && began.elapsed() < timeout {
+            std::thread::sleep(POLL);
+        }
+        print_done(session.json, "stopped", &[&name], "Stopped: this node has left the cluster.");
+    }
+    Ok(())
+}
+
+/// How to tell whether a daemon still runs.
+enum Daemon {
+    Process(Pid),
+    /// Its process is in another namespace.
+    Socket(PathBuf),
+}
+
+impl Daemon {
+    fn at(socket: &Path) -> Daemon {
+        let stream = UnixStream::connect(socket).ok();
+        let peer = stream.and_then(|stream| getsockopt(&stream, PeerCredentials).ok());
+        match peer.map(|peer| peer.pid()).filter(|pid| *pid > 0) {
+            Some(pid) => Daemon::Process(Pid::from_raw(pid)),
+            None => Daemon::Socket(socket.to_owned()),
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        match self {
+            Daemon::Process(pid) => kill(*pid, None) != Err(nix::Error::ESRCH) && !is_zombie(*pid),
+            Daemon::Socket(path) => UnixStream::connect(path).is_ok(),
+        }
+    }
+}
+
+/// Whether a process has exited, and its parent has not collected it yet.
+fn is_zombie(pid: Pid) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.lines().any(|line| line.starts_with("State:\tZ"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixListener;
+    use std::process::{Command, Stdio};
+
+    use crm_ipc::{Client, decode, encode};
+
+    use super::*;
+
+    /// Stops a daemon that answers one request and never exits, as it is this process.
+    fn stop(wait: u64, no_wait: bool) -> anyhow::Result<()> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("socket");
+        let listener = UnixListener::bind(&path).unwrap();
+        let mut session = Session::over(Client::connect_to(&path).unwrap(), false);
+        let (mut tool, _) = listener.accept().unwrap();
+        let daemon = std::thread::spawn(move || {
+            let mut length = [0; 4];
+            tool.read_exact(&mut length).unwrap();
+            let mut body = vec![0; u32::from_le_bytes(length) as usize];
+            tool.read_exact(&mut body).unwrap();
+            tool.write_all(&encode(&crm_api::Response::Done).unwrap()).unwrap();
+            decode::<Request>(&body).unwrap()
+        });
+        let result = run(&mut session, &Args { wait, no_wait, all: false }, &path);
+        assert_eq!(daemon.join().unwrap(), Request::Shutdown);
+        result
+    }
+
+    #[test]
+    fn a_daemon_that_answers_nothing_else_can_be_stopped() {
+        stop(0, true).unwrap();
+    }
+
+    #[test]
+    fn a_daemon_that_keeps_running_is_a_timeout() {
+        let error = stop(0, false).unwrap_err();
+        let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
+        assert_eq!(code, Some(exit::TIMEOUT), "{error}");
+    }
+
+    #[test]
+    fn a_process_has_stopped_before_its_parent_collects_it() {
+        let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let pid = Pid::from_raw(child.id().try_into().unwrap());
+        assert!(Daemon::Process(pid).is_running());
+        child.kill().unwrap();
+        use nix::sys::wait::{Id, WaitPidFlag, waitid};
+        waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
+        assert!(!Daemon::Process(pid).is_running());
+        child.wait().unwrap();
+    }
+}
