@@ -64,11 +64,18 @@ pub fn default_id(cib: &Doc, stem: &str, key: &[(&str, Option<&str>)]) -> String
 }
 
 /// Adding a constraint, with `id` in place of its default id.
-pub fn create(mut constraint: Doc, id: Option<&str>) -> Operation {
+///
+/// # Errors
+/// If something has that id already.
+pub fn create(cib: &Doc, mut constraint: Doc, id: Option<&str>) -> anyhow::Result<Operation> {
     if let Some(id) = id {
         constraint.set_attr(constraint.root_id(), "id", id);
     }
-    edit::create("constraints", &constraint)
+    let id = constraint.root().attr("id").unwrap_or_default();
+    if cib.root().find_id(id).is_some() {
+        return Err(edit::refusal(cli_tools::exit::EXISTS, format!("'{id}' already exists")));
+    }
+    Ok(edit::create("constraints", &constraint))
 }
 
 /// Refuses an invalid score.

@@ -30,6 +30,15 @@ pub fn id(cib: &Doc, info: &Info, node: &str) -> anyhow::Result<String> {
     }
 }
 
+/// The configured spelling of a node's name, whose case does not matter; `node` itself if it is unknown.
+pub fn spelling(cib: &Doc, info: &Info, node: &str) -> String {
+    let members = info.nodes.iter().map(|(_, name, _)| name.clone());
+    let names = members.chain(cib_model::remote_nodes(cib.root()).map(|remote| remote.name));
+    let similar = names.filter(|name| name.eq_ignore_ascii_case(node));
+    // Two names may differ only in case.
+    similar.min_by_key(|name| name != node).unwrap_or_else(|| node.to_owned())
+}
+
 /// Whether the other members keep quorum without these. Nobody has the votes of a witness that is down.
 pub fn others_have_quorum(ring: &Membership, without: &[impl AsRef<str>]) -> bool {
     let is_other = |name: &str| !without.iter().any(|node| node.as_ref() == name);

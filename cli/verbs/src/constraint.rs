@@ -164,7 +164,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Location { rsc, preference, nodes, naming, .. } => session.change_as(&|cib| {
             let preference = preference.unwrap_or(Preference::Prefers);
             each(cib, &nodes, |cib, text| {
-                Ok(constraint::create(location(cib, &rsc, preference, text)?, naming.id.as_deref()))
+                constraint::create(
+                    cib,
+                    location(cib, &rsc, preference, text)?,
+                    naming.id.as_deref(),
+                )
             })
         }),
         Verb::Order(Order {
@@ -187,7 +191,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 symmetrical,
             };
             session.change_as(&|cib| {
-                Ok(constraint::create(constraint::order(cib, &order)?, naming.id.as_deref()))
+                constraint::create(cib, constraint::order(cib, &order)?, naming.id.as_deref())
             })
         }
         Verb::Order(Order { set, kind, symmetrical, naming, .. }) => {
@@ -211,10 +215,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 score: &score,
             };
             session.change_as(&|cib| {
-                Ok(constraint::create(
+                constraint::create(
+                    cib,
                     constraint::colocation(cib, &colocation)?,
                     naming.id.as_deref(),
-                ))
+                )
             })
         }
         Verb::Colocation(Colocation { set, score, naming, .. }) => {

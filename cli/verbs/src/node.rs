@@ -72,7 +72,10 @@ struct Listed {
     dc: bool,
 }
 
-pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
+pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
+    if let Verb::Attribute { node, .. } | Verb::Utilization { node, .. } = &mut verb {
+        *node = named_or_local(session, Some(node.clone()))?;
+    }
     match verb {
         Verb::List => list(session),
         Verb::Standby { node, or_undo } => standby(session, node, or_undo),
@@ -145,9 +148,10 @@ fn set_or_local(
 }
 
 fn named_or_local(session: &mut Session, node: Option<String>) -> anyhow::Result<String> {
+    let info = session.info()?;
     match node {
-        Some(node) => Ok(node),
-        None => Ok(session.info()?.name),
+        Some(node) => Ok(node::spelling(&session.cib()?, &info, &node)),
+        None => Ok(info.name),
     }
 }
 

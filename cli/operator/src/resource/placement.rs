@@ -33,6 +33,7 @@ pub struct Wanted<'a> {
 pub fn place(cib: &Doc, info: &Info, id: &str, wanted: &Wanted<'_>) -> anyhow::Result<Operation> {
     find(cib, id)?;
     let Wanted { wish, node, promoted, end } = *wanted;
+    let node = &node::spelling(cib, info, node);
     node::id(cib, info, node)?;
     let ban = wish == Wish::Ban;
     let preference = Preference { ban, rsc: id, node, role: role(cib, promoted), end };
