@@ -4,6 +4,7 @@ use anyhow::{Context as _, bail};
 use cib_store::{Context, ErrorKind, Operation, StoreError, Version, Who, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId};
+use cli_tools::agent_state::marks;
 use cli_tools::checks::{Agents, new_problems};
 use crm_scheduler::{PlanFlags, explain, schedule_model};
 
@@ -117,6 +118,7 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
             keep_unconfirmed(&mut doc, live, new);
         }
     }
+    marks::carry_over(&mut doc, live);
     Ok(doc)
 }
 

@@ -9,6 +9,7 @@
 pub mod absence;
 pub mod addition;
 pub mod advice;
+pub mod agent_state;
 pub mod agents;
 pub mod audit;
 pub mod change;

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, bail, ensure};
 use cib_store::unconfirmed;
 use cib_xml::{Doc, Kind, Node, NodeId, Style};
+use cli_tools::agent_state::marks;
 use serde::Serialize;
 
 use crate::change::{OWN_OPTIONS, with_file};
@@ -104,14 +105,14 @@ fn all(cib: &Doc) -> Vec<Shown> {
     shown
 }
 
-/// Whether it only has options that the cluster maintains, or holds a change that waits for its
-/// confirmation.
+/// Whether it only has options that the cluster maintains, a change that waits for its confirmation, or the
+/// marks of agents.
 fn is_maintained(element: Node<'_>) -> bool {
     let mut children = element.children().peekable();
     let is_own = element.name() == "cluster_property_set"
         && children.peek().is_some()
         && children.all(|child| child.attr("name").is_some_and(|n| OWN_OPTIONS.contains(&n)));
-    is_own || unconfirmed::is_holder(element)
+    is_own || unconfirmed::is_holder(element) || marks::is_block(element)
 }
 
 /// Whether this kind of entry is a constraint.

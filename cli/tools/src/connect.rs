@@ -2,6 +2,7 @@
 
 use cib_store::StoreError;
 
+use crate::agent_state::marks;
 use crate::cib::{Cib, FileCib, env, shadow_file, user};
 
 /// The CIB that the environment selects.
@@ -25,6 +26,6 @@ pub(crate) fn connect() -> Result<Box<dyn Cib>, StoreError> {
 pub(crate) fn connect_real() -> Result<Box<dyn Cib>, StoreError> {
     match env("CIB_file") {
         Some(path) => Ok(Box::new(FileCib::open(&path, user())?)),
-        None => crate::live::connect(),
+        None => crate::live::connect().map(marks::if_called_by_agent),
     }
 }

@@ -7,10 +7,9 @@ use anyhow::{Context, Error, bail, ensure};
 use cib_store::{ErrorKind, Version, unconfirmed};
 use cib_xml::Doc;
 use cli_operator::change::with_file;
-use cli_operator::disruption;
 use cli_operator::edit::{delete, difference, refusal};
 use cli_operator::resource::placement::end_of;
-use cli_operator::text;
+use cli_operator::{agent_state, disruption, text};
 
 use crate::cib::{parse, read};
 use crate::outcome::{DECLINED, OUTSTANDING};
@@ -18,7 +17,7 @@ use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 
 /// Replaces the sections of the configuration that the file contains; all others are left as they
-/// are. Exit status: 0 applied or already up to date, 10 changes pending (dry run), 11 declined.
+/// are, and so is the state of resource agents. Exit status: 0 applied or already up to date, 10 changes pending (dry run), 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// File with a CIB, or its <configuration>, containing the sections to replace, or with a whole
@@ -26,6 +25,24 @@ pub(crate) struct Args {
     file: PathBuf,
     #[command(flatten)]
     asking: Asking,
+    #[command(flatten)]
+    agent_state: AgentState,
+}
+
+/// What happens to the state that resource agents keep in the configuration.
+#[derive(clap::Args)]
+pub(crate) struct AgentState {
+    /// Also change what resource agents have written, such as which replica has the latest data. Old
+    /// values can get a stale replica promoted
+    #[arg(long)]
+    reset_agent_state: bool,
+}
+
+impl AgentState {
+    /// Takes changes of that state out of `after`, unless they are wanted. Returns them, a line each.
+    pub(crate) fn keep(&self, before: &Doc, after: &mut Doc) -> Vec<String> {
+        if self.reset_agent_state { Vec::new() } else { agent_state::keep(before, after) }
+    }
 }
 
 /// Whether to ask for confirmation before the configuration changes.
@@ -51,7 +68,19 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         false => text::parse(&before, &file),
     };
     let after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
-    change_cib(session, &before, &after, &args.asking)
+    restore(session, &before, after, &args.asking, &args.agent_state)
+}
+
+/// As [`change_cib`], for a configuration that may be older than the state of the agents.
+pub(crate) fn restore(
+    session: &mut Session,
+    before: &Doc,
+    mut after: Doc,
+    asking: &Asking,
+    agent_state: &AgentState,
+) -> anyhow::Result<i32> {
+    let left_alone = agent_state.keep(before, &mut after);
+    preview_and_change(session, before, &after, asking, left_alone)
 }
 
 /// Changes the cluster's CIB from `before` to `after`, once the user has seen the effects and
@@ -61,6 +90,16 @@ pub(crate) fn change_cib(
     before: &Doc,
     after: &Doc,
     asking: &Asking,
+) -> anyhow::Result<i32> {
+    preview_and_change(session, before, after, asking, Vec::new())
+}
+
+fn preview_and_change(
+    session: &mut Session,
+    before: &Doc,
+    after: &Doc,
+    asking: &Asking,
+    left_alone: Vec<String>,
 ) -> anyhow::Result<i32> {
     if let Some(time) = &asking.confirm_within {
         session.ensure_live()?;
@@ -72,6 +111,7 @@ pub(crate) fn change_cib(
         );
     }
     let mut preview = Preview::of(before, after);
+    preview.left_alone = left_alone;
     if preview.outcome == Outcome::NothingToDo {
         preview.tell(session.json);
         return Ok(0);

@@ -8,8 +8,10 @@ use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, Style};
 use clap::Subcommand;
+use cli_operator::change;
 use serde_json::{Value, json};
 
+use crate::apply::AgentState;
 use crate::editor::Draft;
 use crate::print_json;
 use crate::session::Session;
@@ -31,6 +33,8 @@ pub(crate) enum Verb {
         /// Only this section
         #[arg(long)]
         section: Option<String>,
+        #[command(flatten)]
+        agent_state: AgentState,
     },
     /// Apply the changes made in a file, and keep what others have changed in the meantime
     Push {
@@ -78,11 +82,8 @@ impl Verb {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Show { section, xpath } => show(session, section, xpath),
-        Verb::Replace { file, section } => {
-            let xml = read(&file)?;
-            parse(&file, &xml)?;
-            let target = section.map_or(Target::Whole, Target::Section);
-            session.change(Operation::Replace { target, xml })
+        Verb::Replace { file, section, agent_state } => {
+            replace(session, &file, section.map_or(Target::Whole, Target::Section), &agent_state)
         }
         Verb::Push { file, base } => push(session, &read_cib(&base)?, read_cib(&file)?),
         Verb::Diff { old, new: Some(new) } => diff(&old, read_cib(&new), session.json),
@@ -96,6 +97,37 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Upgrade => session.change(Operation::Upgrade { max: None }),
         Verb::Schemas { folder } => schemas(&folder),
     }
+}
+
+fn replace(
+    session: &mut Session,
+    file: &Path,
+    target: Target,
+    agent_state: &AgentState,
+) -> anyhow::Result<()> {
+    let mut xml = read(file)?;
+    let given = parse(file, &xml)?;
+    let before = session.cib()?;
+    let unchanged = Operation::Replace { target: target.clone(), xml: xml.clone() };
+    let mut left_alone = Vec::new();
+    // If the replacement is not possible, the cluster says why.
+    if let Ok(asked) = change::after(&before, &unchanged) {
+        let mut after = asked.clone();
+        left_alone = agent_state.keep(&before, &mut after);
+        if !after.root().is_written_as(asked.root()) {
+            let is_replaced = |element: &Node<'_>| {
+                element.name() == given.root().name()
+                    && element.attr("id") == given.root().attr("id")
+            };
+            let kept = after.root().descendants().find(is_replaced);
+            xml = kept.map_or(xml, |element| element.to_xml(Style::Compact));
+        }
+    }
+    session.change(Operation::Replace { target, xml })?;
+    for line in left_alone {
+        session.warn(&format!("{line}: a resource agent owns it (see --reset-agent-state)"));
+    }
+    Ok(())
 }
 
 fn show(

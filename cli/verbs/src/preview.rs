@@ -31,6 +31,9 @@ pub(crate) struct Preview {
     pub(crate) changes: Vec<String>,
     effects: Vec<String>,
     warnings: Vec<String>,
+    /// Changes of the agents' state that are left out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) left_alone: Vec<String>,
     pub(crate) outcome: Outcome,
 }
 
@@ -52,17 +55,34 @@ impl Preview {
     /// The change from `before` to `after`.
     pub(crate) fn of(before: &Doc, after: &Doc) -> Preview {
         let changes = differences(before, after);
+        let left_alone = Vec::new();
         if changes.is_empty() {
             let (effects, warnings) = (Vec::new(), Vec::new());
-            return Preview { changes, effects, warnings, outcome: Outcome::NothingToDo };
+            return Preview {
+                changes,
+                effects,
+                warnings,
+                left_alone,
+                outcome: Outcome::NothingToDo,
+            };
         }
         let mut warnings = advice::new(before, after);
         warnings.extend(objections(before, after).iter().map(ToString::to_string));
-        Preview { changes, effects: effects(after), warnings, outcome: Outcome::Outstanding }
+        Preview {
+            changes,
+            effects: effects(after),
+            warnings,
+            left_alone,
+            outcome: Outcome::Outstanding,
+        }
     }
 
     pub(crate) fn print(&self) {
         out!("{}", paragraphs(&self.changes, &self.effects, &self.warnings));
+        if !self.left_alone.is_empty() {
+            outln!("Left alone, because resource agents own it (see --reset-agent-state):");
+            self.left_alone.iter().for_each(|line| outln!("  {line}"));
+        }
     }
 
     /// Prints it with what has become of it.

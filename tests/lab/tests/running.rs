@@ -84,7 +84,9 @@ fn a_node_that_cannot_leave_says_why() {
     cluster.must("node1", "resource unmanage second");
     cluster.settle();
 
-    let answer = cluster.must(&node, "cluster stop");
+    let late = cluster.must_fail(&node, "cluster stop --wait=1");
+    assert!(late.contains("has not stopped within 1 s") && late.contains("124"), "{late}");
+    let answer = cluster.must(&node, "cluster stop --no-wait");
     assert!(answer.contains("cannot leave yet: second is not managed"), "{answer}");
     let other = cluster.another(&[&node]);
     let status = cluster.must(other, "status");
@@ -219,4 +221,101 @@ fn an_operator_helps_a_cluster_that_cannot_help_itself() {
     let confirm = commands(include_str!("../../../manual/src/fencing.md"), 5);
     cluster.follow(other, &confirm.replace("node2", &home));
     cluster.wait("it runs again", || place(&cluster, "web").as_deref() == Some(other));
+}
+
+#[test]
+fn crmadmin_reports_a_node_only_if_it_answers() {
+    let cluster = Cluster::start("crmadmin", 3);
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.settle();
+    let dc = cluster.sh("node2", "crmadmin --dc_lookup --quiet").unwrap().trim().to_owned();
+    let other = cluster.another(&[&dc]);
+    let status = |node: &str| {
+        let line = format!("crmadmin --timeout 3s --status {node} 2>&1; echo \"[$?]\"");
+        cluster.sh(other, &line).unwrap()
+    };
+    let idle = format!("Controller on {dc} in state S_IDLE: ok\n[0]\n");
+    cluster.wait("the DC answers", || status(&dc.to_uppercase()) == idle);
+    cluster.isolate(&dc);
+    let silent = status(&dc);
+    assert!(silent.ends_with("[124]\n") && !silent.contains(": ok"), "{silent}");
+}
+
+#[test]
+fn apply_and_undo_leave_alone_what_an_agent_has_written() {
+    let cluster = Cluster::start("agent-state", 1);
+    let sh = |line: &str| cluster.sh("node1", line).unwrap();
+    let as_agent = |words: &str| sh(&format!("OCF_RESOURCE_INSTANCE=db:0 crm_attribute {words}"));
+    let attributes = || {
+        let listed = cluster.must("node1", "node attribute node1");
+        let mut lines: Vec<String> = listed.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.must("node1", "resource create db ocf:systole:dummy");
+    cluster.must("node1", "node attribute node1 rack=1");
+    as_agent("-l forever -n may-promote -v yes");
+    sh("systole cib show >/run/backup.xml; systole config show >/run/backup.txt");
+    as_agent("-l forever -n may-promote -D");
+    as_agent("-t crm_config -s own -n primary -v node2");
+    as_agent("-l forever -n generation -v 7");
+    as_agent("-l forever -n generation -v 8");
+    let epoch = sh("cibadmin --query | sed -n '1s/.* epoch=\"\\([0-9]*\\)\".*/\\1/p'");
+    let undo = format!("history undo 0.{} --yes", epoch.trim());
+    cluster.wait("the change is recorded", || cluster.ok("node1", &undo).is_ok());
+    assert!(cluster.must("node1", &undo).contains("generation of node1 stays 8 instead of 7"));
+
+    for backup in ["/run/backup.xml", "/run/backup.txt"] {
+        cluster.must("node1", "node attribute node1 rack=2");
+        let applied = cluster.must("node1", &format!("apply {backup} --yes"));
+        assert!(applied.contains("may-promote of node1 stays unset instead of yes"), "{applied}");
+        assert!(applied.contains("property primary stays node2"), "{applied}");
+        assert_eq!(attributes(), ["generation=8", "rack=1"]);
+    }
+    cluster.must("node1", "apply /run/backup.xml --yes --reset-agent-state");
+    assert_eq!(attributes(), ["may-promote=yes", "rack=1"]);
+}
+
+#[test]
+fn cluster_stop_returns_when_the_daemon_has_exited() {
+    let cluster = Cluster::start("stop", 2);
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.must(
+        "node1",
+        "resource create slow ocf:heartbeat:Delay startdelay=0 mondelay=0 stopdelay=3",
+    );
+    let node = wait_place(&cluster, "slow");
+    let line = "pid=$(pgrep -f '^systole daemon') && systole cluster stop && \
+                ! grep -s '^State:.[^Z]' /proc/$pid/status";
+    let stopped = cluster.sh(&node, line).unwrap();
+    assert!(stopped.ends_with("Stopped: this node has left the cluster.\n"), "{stopped}");
+}
+
+/// Most of them fail without parameters, but only after the agent was called.
+#[test]
+fn every_built_in_fence_agent_is_called_as_a_resource() {
+    let cluster = Cluster::start("built-in", 1);
+    let installed = cluster.sh("node1", "stonith_admin --list-installed --quiet").unwrap();
+    let agents = [
+        "external/sbd",
+        "fence_systole_ipmi",
+        "fence_systole_kdump",
+        "fence_systole_redfish",
+        "fence_systole_sbd",
+        "fence_systole_scsi",
+        "fence_watchdog",
+    ];
+    for (number, agent) in agents.iter().enumerate() {
+        assert!(installed.lines().any(|name| name == *agent), "{agent}: {installed}");
+        let xml = format!("<primitive id='device{number}' class='stonith' type='{agent}'/>");
+        cluster.sh("node1", &format!("cibadmin --create -o resources -X \"{xml}\"")).unwrap();
+    }
+    cluster.settle();
+    for (number, agent) in agents.iter().enumerate() {
+        let start = format!("//lrm_resource[@id='device{number}']/*[@operation='start']");
+        let start = cluster.sh("node1", &format!("cibadmin --query --xpath \"{start}\"")).unwrap();
+        let refusals = ["rc-code=\"5\"", "not installed", "fence agent name"];
+        assert!(!refusals.iter().any(|text| start.contains(text)), "{agent}: {start}");
+    }
 }

@@ -220,6 +220,30 @@ fn entries(web: &Web) {
 }
 
 /// Changes beside the configuration.
+fn agent_state(web: &Web) {
+    let set = |value: &str| {
+        web.cluster.must("node1", &format!("node attribute node2 db-data-status={value}"));
+    };
+    set("LATEST");
+    assert_eq!(web.ask("GET", "/api/v1/configuration", "--output /run/backup.xml").0, 200);
+    set("DISCONNECT");
+    let restore = |query: &str| {
+        let path = format!("/api/v1/configuration{query}");
+        let (status, body) = web.ask("PUT", &path, "--data-binary @/run/backup.xml");
+        assert_eq!(status, 200, "{body}");
+        serde_json::from_str::<Value>(&body).unwrap()
+    };
+    let kept = restore("");
+    let line = "node attribute db-data-status of node2 stays DISCONNECT instead of LATEST";
+    assert_eq!((&kept["applied"], &kept["left_alone"]), (&json!(false), &json!([line])));
+    let reset = restore("?reset_agent_state=true");
+    assert_eq!(reset["applied"], true);
+    let undo = format!("/api/v1/configuration/history/{}/undo", reset["version"].as_str().unwrap());
+    web.cluster.wait("undo leaves it alone as well", || {
+        web.ask("POST", &undo, "").1.contains("stays LATEST instead of DISCONNECT")
+    });
+}
+
 fn status_changes(web: &Web) {
     let attributes = "/api/v1/nodes/node1/transient-attributes";
     let (status, done) = web.send("PATCH", attributes, &json!({ "ping": "100" }), "");
@@ -267,6 +291,7 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
 
     same_as_verbs(&web);
     entries(&web);
+    agent_state(&web);
     let named = json!([{ "resource": "murky", "parameter": "fake" }]);
     assert_eq!(web.get("/api/v1/secrets"), named);
 

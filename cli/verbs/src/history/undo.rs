@@ -4,7 +4,7 @@ use anyhow::{Context, bail};
 use cli_operator::undo::undone;
 use crm_history::Entry;
 
-use crate::apply::{Asking, change_cib};
+use crate::apply::{AgentState, Asking, restore};
 use crate::history::record::Record;
 use crate::session::Session;
 
@@ -16,6 +16,8 @@ pub(super) struct Args {
     id: String,
     #[command(flatten)]
     asking: Asking,
+    #[command(flatten)]
+    agent_state: AgentState,
 }
 
 pub(super) fn run(record: &Record, args: &Args, json: bool, force: bool) -> anyhow::Result<i32> {
@@ -27,5 +29,5 @@ pub(super) fn run(record: &Record, args: &Args, json: bool, force: bool) -> anyh
     let now = session.cib()?;
     let after = undone(&now, &change)
         .with_context(|| format!("cannot undo change {}; nothing was changed", args.id))?;
-    change_cib(&mut session, &now, &after, &args.asking)
+    restore(&mut session, &now, after, &args.asking, &args.agent_state)
 }

@@ -6,15 +6,15 @@ use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use cli_operator::Cluster;
 use cli_operator::change::{self, Preview, is_outdated};
-use cli_operator::disruption;
-use cli_operator::edit::refused;
+use cli_operator::edit::{difference, refused};
+use cli_operator::{agent_state, disruption};
 use cli_tools::agents::Agent;
 use cli_tools::checks::{Agents, Installed};
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoResponses, ToSchema};
 
-use super::input::Manner;
+use super::input::{Manner, Restoring};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -33,6 +33,9 @@ pub(crate) struct Changed {
     pub(crate) effects: Option<Vec<String>>,
     /// Problems that the change introduces and that did not prevent it.
     pub(crate) warnings: Vec<String>,
+    /// Changes that were left out because resource agents own what they change, a line each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) left_alone: Vec<String>,
     /// The version of the configuration afterwards, for `If-Match`.
     pub(crate) version: String,
 }
@@ -135,8 +138,8 @@ pub(super) fn check_version(manner: &Manner, cib: &Doc) -> anyhow::Result<()> {
     }
 }
 
-/// Derives a change from the present CIB.
-type Plan = Box<dyn Fn(&mut Cluster, &Doc) -> anyhow::Result<Operation> + Send>;
+/// Derives a change from the present CIB, and says what it leaves alone.
+type Plan = Box<dyn Fn(&mut Cluster, &Doc) -> anyhow::Result<(Operation, Vec<String>)> + Send>;
 
 /// Changes the configuration as `plan` derives it from the present CIB.
 pub(crate) fn make(
@@ -145,7 +148,24 @@ pub(crate) fn make(
     manner: Manner,
     plan: impl Fn(&mut Cluster, &Doc) -> anyhow::Result<Operation> + Send + 'static,
 ) -> impl Future<Output = Answer> {
-    make_planned(app, user, manner, Box::new(plan))
+    let plan: Plan = Box::new(move |cluster, cib| Ok((plan(cluster, cib)?, Vec::new())));
+    make_planned(app, user, manner, plan)
+}
+
+/// Changes the configuration to what `plan` returns, which may be older than the state of the agents.
+pub(super) fn restore(
+    app: &App,
+    user: &User,
+    Restoring { manner, resets_agent_state }: Restoring,
+    plan: impl Fn(&mut Cluster, &Doc) -> anyhow::Result<Doc> + Send + 'static,
+) -> impl Future<Output = Answer> {
+    let plan: Plan = Box::new(move |cluster, cib| {
+        let mut after = plan(cluster, cib)?;
+        let left_alone =
+            if resets_agent_state { Vec::new() } else { agent_state::keep(cib, &mut after) };
+        Ok((difference(cib, &after), left_alone))
+    });
+    make_planned(app, user, manner, plan)
 }
 
 /// Is compiled once, and not for each plan.
@@ -155,7 +175,7 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
         for _ in 0..TRIES_MAX {
             let before = read(cluster)?;
             check_version(&manner, &before)?;
-            let operation = plan(cluster, &before)?;
+            let (operation, left_alone) = plan(cluster, &before)?;
             let (after, preview) = expected(&before, &operation, sees_all)?;
             let is_configuration = version(&after) != version(&before);
             // What is recorded, such as a revoked ticket, is a fact.
@@ -179,6 +199,7 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
                 changes: preview.changes,
                 effects: Some(preview.effects).filter(|_| sees_all),
                 warnings: preview.warnings,
+                left_alone,
                 version: version(if applied { &after } else { &before }),
             });
         }
@@ -211,6 +232,7 @@ pub(super) async fn request(
             changes: preview.changes,
             effects: Some(preview.effects).filter(|_| sees_all),
             warnings: preview.warnings,
+            left_alone: Vec::new(),
             version: version(&before),
         })
     });

@@ -7,14 +7,14 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, header};
 use cib_xml::{Doc, Style};
 use cli_operator::changes::details;
-use cli_operator::edit::{difference, no_such};
+use cli_operator::edit::no_such;
 use cli_operator::{Cluster, change as preview, property, undo};
 use crm_history::{Change, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner, Params};
+use super::input::{Body, IfMatch, Manner, Params, Restoring, RestoringQuery};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -33,19 +33,20 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Prob
     Ok((kind, change::etag(&change::version(&cib)), cib.root().to_xml(Style::Pretty)))
 }
 
-/// Replace the sections of the configuration that the body contains, and leave all others.
+/// Replace the sections of the configuration that the body contains, and leave all others. The state of
+/// resource agents is left alone unless `reset_agent_state` is set.
 #[utoipa::path(put, path = "/api/v1/configuration", operation_id = "replace_configuration", tag = "configuration",
     request_body(content = String, content_type = "application/xml",
                  description = "A CIB, or its element `configuration`"),
-    params(Manner, IfMatch), responses(Outcome))]
+    params(RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    restoring: Restoring,
     text: String,
 ) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| {
-        Ok(difference(cib, &preview::with_file(cib, &Doc::parse(&text)?)?))
+    change::restore(&app, &user, restoring, move |_, cib| {
+        preview::with_file(cib, &Doc::parse(&text)?)
     })
     .await
 }
@@ -159,20 +160,21 @@ pub(crate) async fn history(
     all.await.map(Json)
 }
 
-/// Undo a change, and keep later ones.
+/// Undo a change, and keep later ones. The state of resource agents is left alone unless
+/// `reset_agent_state` is set.
 #[utoipa::path(post, path = "/api/v1/configuration/history/{id}/undo", operation_id = "undo_change", tag = "configuration",
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "Its id"), RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn take_back(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
+    restoring: Restoring,
 ) -> Answer {
-    change::make(&app, &user, manner, move |cluster, cib| {
+    change::restore(&app, &user, restoring, move |cluster, cib| {
         let Some(change) = past(cluster, Some(id.clone()), 1)?.pop() else {
             return Err(no_such(format!("this node has no record of a change '{id}'")));
         };
-        Ok(difference(cib, &undo::undone(cib, &change)?))
+        undo::undone(cib, &change)
     })
     .await
 }

@@ -71,10 +71,43 @@ impl<S: Send + Sync> FromRequestParts<S> for Manner {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Manner, Problem> {
         let Params(manner) = Params::<Manner>::from_request_parts(parts, state).await?;
-        let version = parts.headers.get(header::IF_MATCH).and_then(|value| value.to_str().ok());
-        let version = version.map(|text| text.trim().trim_start_matches("W/").trim_matches('"'));
-        let version = version.filter(|text| *text != "*").map(str::to_owned);
-        Ok(Manner { version, ..manner })
+        Ok(Manner { version: expected_version(parts), ..manner })
+    }
+}
+
+fn expected_version(parts: &Parts) -> Option<String> {
+    let version = parts.headers.get(header::IF_MATCH).and_then(|value| value.to_str().ok());
+    let version = version.map(|text| text.trim().trim_start_matches("W/").trim_matches('"'));
+    version.filter(|text| *text != "*").map(str::to_owned)
+}
+
+/// How to apply a configuration, or revert a change.
+pub(crate) struct Restoring {
+    pub(crate) manner: Manner,
+    pub(crate) resets_agent_state: bool,
+}
+
+/// The query of such a change.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RestoringQuery {
+    /// Only say what the change would do.
+    #[serde(default)]
+    dry_run: bool,
+    /// Also change what resource agents have written, such as which replica has the latest data. Old
+    /// values can get a stale replica promoted.
+    #[serde(default)]
+    reset_agent_state: bool,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Restoring {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Restoring, Problem> {
+        let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, state).await?;
+        let manner = Manner { dry_run: query.dry_run, version: expected_version(parts) };
+        Ok(Restoring { manner, resets_agent_state: query.reset_agent_state })
     }
 }
 

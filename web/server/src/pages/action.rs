@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::frame::{Fault, Frame, Visitor, render};
 use crate::api::change::{Answer, Changed};
-use crate::api::input::{Body, Manner, Params};
+use crate::api::input::{Body, Manner, Params, Restoring};
 use crate::api::{configuration, nodes, resources};
 use crate::app::App;
 use crate::problem::Problem;
@@ -191,7 +191,8 @@ pub(super) async fn undo(
     let title = format!("Undo the change {id}");
     let plan = Plan { title, note: "", back: "/history".to_owned(), acts: false };
     let frame = Frame::new(&app, &user, "history");
-    let answer = configuration::take_back(Shared(app), user, Path(id), step.manner()).await;
+    let restoring = Restoring { manner: step.manner(), resets_agent_state: false };
+    let answer = configuration::take_back(Shared(app), user, Path(id), restoring).await;
     step.respond(frame, plan, answer)
 }
 
