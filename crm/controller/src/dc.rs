@@ -249,6 +249,8 @@ impl Dc {
         }
         self.expire(now, cluster);
         self.drop_stale_notifications();
+        // First, or a transition whose actions wait for these would end as incomplete.
+        self.send_post_notifications(now, cluster);
         self.start_actions(now, cluster);
         self.request_fences(now, cluster, brake);
         self.finish(now, cluster);
