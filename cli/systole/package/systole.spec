@@ -59,6 +59,15 @@ rm -f /etc/systemd/system/multi-user.target.wants/corosync.service \
     /etc/systemd/system/multi-user.target.wants/pacemaker_remote.service
 systemctl daemon-reload >/dev/null 2>&1 || :
 
+%triggerun -- systole < 0.1.1
+# With this ordering, a running daemon of release 0.1.0 deadlocks when systemd restarts it.
+# The new daemon restores it.
+if [ -d /run/systemd/system ]; then
+    find /run/systemd/system \( -name 50-systole.conf -o -name 50-pacemaker.conf \) \
+        -exec sed -i '/^Before=/d' {} +
+    systemctl daemon-reload || :
+fi
+
 %preun
 # An upgrade leaves the daemon and its resources alone. Before a removal the node leaves the cluster.
 if [ "$1" = 0 ]; then
