@@ -69,11 +69,9 @@ struct Marking {
     resource: String,
 }
 
-impl Cib for Marking {
-    fn apply(&mut self, op: &Operation, force: bool) -> Result<Applied, StoreError> {
-        let before = if op.is_query() { None } else { self.cib.read().ok() };
-        let applied = self.cib.apply(op, force)?;
-        // A change of its own, made afterwards, so that the agent's change has its usual result.
+impl Marking {
+    /// Marks what `op` has written, with a change of its own, so that the agent's has its usual result.
+    fn mark(&mut self, before: Option<Doc>, op: &Operation, force: bool) {
         let marked = match before.map(|before| marking(&before, op, &self.resource)) {
             Some(Ok(Some(marks))) => self.cib.apply(&marks, force).map_err(|e| e.to_string()).err(),
             Some(Err(reason)) => Some(reason),
@@ -86,7 +84,22 @@ impl Cib for Marking {
                 self.resource
             );
         }
+    }
+}
+
+impl Cib for Marking {
+    fn apply(&mut self, op: &Operation, force: bool) -> Result<Applied, StoreError> {
+        let before = if op.is_query() { None } else { self.cib.read().ok() };
+        let applied = self.cib.apply(op, force)?;
+        self.mark(before, op, force);
         Ok(applied)
+    }
+
+    fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError> {
+        let before = self.cib.read().ok();
+        self.cib.apply_all(steps.clone(), force)?;
+        self.mark(before, &Operation::Transaction(steps), force);
+        Ok(())
     }
 
     fn is_live(&self) -> bool {
