@@ -138,15 +138,25 @@ pub struct Call {
     pub environment: Vec<(String, String)>,
     /// When the event happened, in milliseconds since the epoch.
     pub at_ms: u64,
-    /// How the agent wants that time, as in date(1). It goes into [`TIMESTAMP`].
+    /// How the agent wants that time, as in date(1).
     pub timestamp_format: String,
     /// How long it may take, in milliseconds.
     pub timeout_ms: u64,
 }
 
-/// The variable for the time of the event in the configured format, which depends on the time zone
-/// of the host.
-pub const TIMESTAMP: &str = "CRM_alert_timestamp";
+impl Call {
+    /// The whole environment. `timestamp` is the time of the event in the configured format, which
+    /// depends on the time zone of the host. Each variable also has the older name that
+    /// begins with `CRM_notify_`, which Pacemaker 2 still sets.
+    pub fn variables(&self, timestamp: String) -> Vec<(String, String)> {
+        let mut all = self.environment.clone();
+        all.push(("CRM_alert_timestamp".to_owned(), timestamp));
+        let older = all.iter().filter_map(|(name, value)| {
+            Some((format!("CRM_notify_{}", name.strip_prefix("CRM_alert_")?), value.clone()))
+        });
+        older.chain(all.iter().cloned()).collect()
+    }
+}
 
 /// What has to be done.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::ffi::CString;
 use std::time::Duration;
 
 use crm_executor::environment::INHERITED;
-use crm_node::{AlertCall, TIMESTAMP};
+use crm_node::AlertCall;
 use nix::unistd::User;
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -30,8 +30,7 @@ pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
     };
     let mut command = Command::new(&call.path);
     command.uid(user.uid.as_raw()).gid(user.gid.as_raw()).current_dir("/");
-    command.envs(INHERITED).envs(call.environment);
-    command.env(TIMESTAMP, formatted(&call.timestamp_format, call.at_ms));
+    command.envs(INHERITED).envs(call.variables(formatted(&call.timestamp_format, call.at_ms)));
     let (kill, killed) = oneshot::channel::<()>();
     let run = process::run(command, Vec::new(), killed);
     tokio::pin!(run);

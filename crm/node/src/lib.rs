@@ -35,7 +35,7 @@ use crm_history::{Fact, Note};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
-pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId, TIMESTAMP};
+pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, carry_out};
