@@ -41,6 +41,7 @@ pub struct AgentTraits {
     /// Parameters that need a restart when they change; none if the agent cannot reload.
     restart: Option<Vec<String>>,
     secret: Vec<String>,
+    legacy_reload: bool,
 }
 
 /// Some parameters of an operation, and a digest from which a later plan learns whether their
@@ -62,7 +63,10 @@ impl AgentTraits {
         let text = text[root..].trim_end_matches("\\n");
         let Ok(doc) = Doc::parse(text) else { return AgentTraits::default() };
         let list = |name: &str| doc.root().child(name).into_iter().flat_map(|n| n.children());
-        let reloads = list("actions").any(|a| a.attr("name") == Some("reload-agent"));
+        let has = |action: &str| list("actions").any(|a| a.attr("name") == Some(action));
+        let version = doc.root().child("version").map(|version| version.text()).unwrap_or_default();
+        let is_legacy = crate::compare_versions(version.trim(), "1.1").is_lt();
+        let legacy_reload = is_legacy && has("reload") && !has("reload-agent");
         let named = |wanted: &dyn Fn(Node<'_>, &str) -> bool| -> Vec<String> {
             list("parameters")
                 .filter_map(|p| p.attr("name").filter(|name| wanted(p, name)))
@@ -75,7 +79,17 @@ impl AgentTraits {
         if secret.is_empty() {
             secret = named(&|_, name| SECRET.contains(&name));
         }
-        AgentTraits { restart: reloads.then(|| named(&|p, _| !is(p, "reloadable"))), secret }
+        let restart = match legacy_reload {
+            true => Some(named(&|p, _| is(p, "unique"))),
+            false => has("reload-agent").then(|| named(&|p, _| !is(p, "reloadable"))),
+        };
+        AgentTraits { restart, secret, legacy_reload }
+    }
+
+    /// Whether it is an OCF 1.0 agent whose `reload` stands for `reload-agent`. Its parameters are
+    /// reloadable unless they are `unique`.
+    pub fn has_legacy_reload(&self) -> bool {
+        self.legacy_reload
     }
 
     /// The parameters that cannot change without a restart; `None` if the agent cannot reload.

@@ -53,8 +53,8 @@ pub use fencing::{
     fencing_on, keeps_devices_and_alerts,
 };
 pub use maintained::{
-    MaintainedChange, RecordedNode, RemoteNode, TransientAttribute, has_maintained_configuration,
-    node_names, remote_nodes,
+    AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,
+    has_maintained_configuration, node_names, remote_nodes,
 };
 pub use model::{
     Configuration, Model, NodeDef, NodeType, TicketState, cluster_options, depends_on_time,

@@ -243,6 +243,54 @@ impl MaintainedChange {
     }
 }
 
+/// A transient attribute that a patchset creates, changes or deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AttributeEdit<'a> {
+    /// The id of its node.
+    pub node: &'a str,
+    /// The id of its block.
+    pub set: &'a str,
+    /// Its own id.
+    pub id: &'a str,
+    /// Its name and new value; `None` if it is deleted.
+    pub pair: Option<(&'a str, &'a str)>,
+}
+
+impl<'a> AttributeEdit<'a> {
+    /// The edits in a patchset; `None` if it changes the nodes' states in other ways than in single
+    /// attributes and history entries.
+    pub fn all(patch: Node<'a>) -> Option<Vec<AttributeEdit<'a>>> {
+        let mut edits = Vec::new();
+        for change in patch.children_named("change") {
+            let path = change.attr("path").unwrap_or_default();
+            let has_states = change.descendants().any(|element| element.name() == "node_state");
+            if path.contains("/transient_attributes") {
+                edits.push(AttributeEdit::of(change, path)?);
+            } else if path == "/cib/status"
+                || has_states
+                || (path.starts_with("/cib/status/node_state") && !path.contains("/lrm_resource["))
+            {
+                return None;
+            }
+        }
+        Some(edits)
+    }
+
+    fn of(change: Node<'a>, path: &'a str) -> Option<AttributeEdit<'a>> {
+        let id_of = |element: &str| {
+            let (_, rest) = path.split_once(&format!("/{element}[@id='"))?;
+            rest.split_once("']").map(|(id, _)| id)
+        };
+        let (node, set) = (id_of("node_state")?, id_of("instance_attributes")?);
+        if change.attr("operation") == Some("delete") {
+            return Some(AttributeEdit { node, set, id: id_of("nvpair")?, pair: None });
+        }
+        let new = change.descendants().find(|element| element.name() == "nvpair")?;
+        let pair = Some((new.attr("name")?, new.attr("value")?));
+        Some(AttributeEdit { node, set, id: new.attr("id")?, pair })
+    }
+}
+
 /// Whether the configuration of a `<cib>` element has these nodes and the options that the cluster
 /// itself writes.
 pub fn has_maintained_configuration(cib: Node<'_>, nodes: &[NodeIdentity]) -> bool {

@@ -507,10 +507,7 @@ fn attribute(
         _ => format!("status-{}-{block}", node.id),
     };
     let set = set.map_or_else(usual, str::to_owned);
-    let pair: String = format!("{set}-{name}")
-        .chars()
-        .map(|c| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '.' })
-        .collect();
+    let pair = attribute_id(&set, name);
     let Some(value) = value else {
         let xpath = format!(
             "{}/transient_attributes/{block}[@id={}]/nvpair[@id={}]",
@@ -526,6 +523,12 @@ fn attribute(
     let block = add(&mut doc, transient, block, &[("id", &set)]);
     add(&mut doc, block, "nvpair", &[("id", &pair), ("name", name), ("value", value)]);
     Edit::Merge { section: "status", xml: text(&doc) }
+}
+
+/// The id of a transient attribute in the block `set`.
+pub fn attribute_id(set: &str, name: &str) -> String {
+    let valid = |c: char| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '.' };
+    format!("{set}-{name}").chars().map(valid).collect()
 }
 
 /// The attribute may be in any block of the node, but only once.

@@ -511,7 +511,7 @@ impl Dc {
     ) {
         self.post_notifications.ordered(action);
         match (action.kind, &*action.operation) {
-            _ if self.post_notifications.repeats(action) => return self.completed(action.id),
+            _ if self.is_redundant_notification(action) => return self.completed(action.id),
             (ActionKind::Cluster, "stonith") => {
                 self.execution.iter_mut().for_each(|execution| execution.started(action.id));
                 let target = action.on_node.as_deref().and_then(|name| cluster.node_id(name));
@@ -700,7 +700,11 @@ impl Dc {
         let counted = goes_on && pending.as_ref().is_some_and(|f| f.action.is_some());
         // With `on-fail="ignore"`, the actions that depend on it go on.
         let ignores = |(n, v): &(String, String)| n == "CRM_meta_on_fail" && v == "ignore";
-        let good = good || (pending.is_some() && operation.params.iter().any(ignores));
+        let ignored = !good && pending.is_some() && operation.params.iter().any(ignores);
+        if !good {
+            self.effects.extend(self.fail_counts.failure(cluster.wall_s(now), &report, ignored));
+        }
+        let good = good || ignored;
         self.post_notifications.ended(&report, good);
         match (pending.map(|f| f.action), &mut self.execution) {
             (Some(Some(id)), Some(execution)) if good => execution.complete(id),
@@ -719,7 +723,6 @@ impl Dc {
             // As with any other news, nodes whose fence has failed too often get another attempt.
             self.fences.try_again(now, cluster.options.fencing_attempts);
             self.want(&unexpected(&report));
-            self.effects.extend(self.fail_counts.failure(cluster.wall_s(now), &report));
         }
         if let Some(text) = again {
             self.log(Level::Warning, text);

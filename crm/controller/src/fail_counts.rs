@@ -4,7 +4,7 @@ use crm_attributes::{Change, Update};
 use crm_executor::Status;
 use crm_graph::{Action, Transition};
 
-use crate::history::is_probe;
+use crate::history::recorded_action;
 use crate::{Effect, WireReport};
 
 /// What a failed start and a failed stop add to the fail count, according to the last plan.
@@ -28,27 +28,28 @@ impl FailCounts {
     }
 
     /// Counts a failure as Pacemaker does: a failed stop (and start, depending on the option) sets
-    /// the fail count to INFINITY, other failures add one, probes do not count.
-    pub(crate) fn failure(&self, at_s: u64, report: &WireReport) -> Option<Effect> {
-        let operation = &report.operation;
-        if is_probe(operation) || report.outcome.status == Status::Cancelled {
+    /// the fail count to INFINITY, other failures add one, probes and migrations do not count. One
+    /// that its transition has `ignored` only gets a time.
+    pub(crate) fn failure(&self, at_s: u64, report: &WireReport, ignored: bool) -> Option<Effect> {
+        let (operation, action) = (&report.operation, recorded_action(report));
+        let is_probe = action == "monitor" && operation.interval_ms == 0;
+        let is_migration = matches!(action, "migrate_to" | "migrate_from");
+        if is_probe || is_migration || report.outcome.status == Status::Cancelled {
             return None;
         }
         let offset = |value: &str| match value {
             "1" | "" => Change::Add(1),
             value => Change::Set(value.to_owned()),
         };
-        let change = match operation.action.as_str() {
+        let change = match action {
             "start" => offset(&self.start_offset),
             "stop" => offset(&self.stop_offset),
             _ => Change::Add(1),
         };
-        let suffix =
-            format!("{}#{}_{}", operation.resource, operation.action, operation.interval_ms);
-        Some(Effect::Attributes(vec![
-            Update::new(&report.node, &format!("fail-count-{suffix}"), change),
-            Update::set(&report.node, &format!("last-failure-{suffix}"), &at_s.to_string()),
-        ]))
+        let suffix = format!("{}#{action}_{}", operation.resource, operation.interval_ms);
+        let count = Update::new(&report.node, &format!("fail-count-{suffix}"), change);
+        let time = Update::set(&report.node, &format!("last-failure-{suffix}"), &at_s.to_string());
+        Some(Effect::Attributes(if ignored { vec![time] } else { vec![count, time] }))
     }
 }
 

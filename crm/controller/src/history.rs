@@ -169,6 +169,21 @@ impl History {
         entry.operations.extract_if(.., is_abandoned).map(|(id, _)| id).collect()
     }
 
+    /// Copies the digests of the entries that are for the same calls as those here.
+    pub(crate) fn adopt_digests(&mut self, edited: &BTreeMap<String, ResourceRecord>) {
+        let call = |op: &OperationRecord| op.result.as_ref().map(|result| result.call);
+        for (resource, record) in &mut self.records {
+            for (id, own) in &mut record.operations {
+                let new = edited.get(resource).and_then(|record| record.operations.get(id));
+                if let Some(new) = new.filter(|new| new.key == own.key && call(new) == call(own)) {
+                    own.digest.clone_from(&new.digest);
+                    own.restart.clone_from(&new.restart);
+                    own.secure.clone_from(&new.secure);
+                }
+            }
+        }
+    }
+
     /// The resources that it knows about.
     pub(crate) fn resources(&self) -> impl Iterator<Item = &String> {
         self.records.keys()
@@ -343,6 +358,8 @@ fn pending_id(operation: &Operation) -> String {
     let Operation { resource, action, interval_ms, .. } = operation;
     match action.as_str() {
         "monitor" => operation_id(operation),
+        // It was ordered under this name.
+        "reload" => format!("{resource}_reload-agent_{interval_ms}"),
         _ => format!("{resource}_{action}_{interval_ms}"),
     }
 }
@@ -389,13 +406,20 @@ fn pending(node: &str, operation: &Operation, at_s: u64) -> OperationRecord {
     }
 }
 
+/// The action as the history and the fail counts name it. As in Pacemaker, a reload counts as a start
+/// with the new parameters, or as a probe if its agent gave no answer.
+pub(crate) fn recorded_action(report: &WireReport) -> &str {
+    match (report.operation.is_reload(), report.outcome.status) {
+        (true, Status::Done) => "start",
+        (true, _) => "monitor",
+        (false, _) => &report.operation.action,
+    }
+}
+
 fn finished(report: &WireReport, traits: Option<&AgentTraits>) -> OperationRecord {
     let WireReport { node, operation, call, outcome, started_s, ran_ms, queued_ms } = report;
     let mut record = pending(node, operation, *started_s);
-    // After a reload the resource is in the same state as after a start with the new parameters.
-    if operation.action == "reload-agent" {
-        record.operation = if succeeded(report) { "start" } else { "monitor" }.to_owned();
-    }
+    recorded_action(report).clone_into(&mut record.operation);
     let runs = ["start", "monitor", "promote", "demote", "migrate_from"];
     if let Some(traits) = traits.filter(|_| runs.contains(&record.operation.as_str())) {
         record.restart = traits.restart_digest(&operation.params, operation.interval_ms);

@@ -572,6 +572,13 @@ pub enum Input {
         /// Its history, by resource.
         resources: BTreeMap<String, ResourceRecord>,
     },
+    /// A tool has edited or deleted history entries; sent before the [`Input::CibChanged`] of that.
+    HistoryEdited {
+        /// The remote node that they are of; `None` for this node.
+        remote: Option<String>,
+        /// The history that the CIB has now, by resource.
+        resources: BTreeMap<String, ResourceRecord>,
+    },
     /// The output of `meta-data` of an agent.
     Metadata {
         /// The agent.

@@ -125,6 +125,7 @@ impl Controller {
             }
             Input::RemoteStartState { node, standby } => self.remote_starts_in(node, standby),
             Input::RemoteHistory { node, resources } => self.recorded = Some((node, resources)),
+            Input::HistoryEdited { remote, resources } => self.history_edited(remote, &resources),
             Input::Metadata { agent, text } => {
                 self.agents.insert(agent, AgentTraits::from_metadata(&text));
             }
@@ -608,7 +609,7 @@ impl Controller {
     fn execute(
         &mut self,
         now: Instant,
-        operation: Operation,
+        mut operation: Operation,
         remote: Option<String>,
         instance: bool,
     ) {
@@ -620,6 +621,11 @@ impl Controller {
         history.begin(&node, &operation, at_s);
         let underway = Underway::of_operation(&operation, &node, instance);
         self.busy.insert(operation.tag.clone(), underway);
+        let traits = self.agents.get(&operation.agent);
+        if operation.action == "reload-agent" && traits.is_some_and(AgentTraits::has_legacy_reload)
+        {
+            "reload".clone_into(&mut operation.action);
+        }
         let connects = operation.action == "start" && operation.agent.is_remote_connection();
         // Plans do not distinguish capital letters in the names of nodes.
         let is_taken = |name: &String| name.eq_ignore_ascii_case(&operation.resource);

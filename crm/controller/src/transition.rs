@@ -21,6 +21,8 @@ pub(crate) struct Execution {
     /// Actions under way.
     running: BTreeSet<u32>,
     failed: BTreeSet<u32>,
+    /// Actions that an earlier transition has begun.
+    adopted: BTreeSet<u32>,
     /// Whether the results of some running actions may never arrive.
     pub(crate) lost_track: bool,
     /// Why a new plan is wanted; once this is set, no further actions are started.
@@ -41,6 +43,7 @@ impl Execution {
             completed: BTreeSet::new(),
             running: BTreeSet::new(),
             failed: BTreeSet::new(),
+            adopted: BTreeSet::new(),
             lost_track: false,
             aborted: None,
             connecting: None,
@@ -203,6 +206,23 @@ impl Execution {
         let synapses = &self.transition.synapses;
         self.waiting.retain(|ix| synapses[*ix].action.id != id);
         self.running.insert(id);
+        self.adopted.insert(id);
+    }
+
+    /// Whether an action is a pre-notification of operations that have all begun in an earlier
+    /// transition, which has announced them.
+    pub(crate) fn announces_adopted(&self, action: &Action) -> bool {
+        let about = action.attribute("CRM_meta_notify_operation");
+        if self.adopted.is_empty() || action.attribute("CRM_meta_notify_type") != Some("pre") {
+            return false;
+        }
+        // All actions of a clone have its lists.
+        let list = format!("CRM_meta_notify_{}_resource", about.unwrap_or_default());
+        let announced = action.attribute(&list).unwrap_or_default();
+        let adopted = self.adopted.iter().filter_map(|id| self.action(*id));
+        let adopted = adopted.filter(|other| Some(&*other.operation) == about);
+        let begun = adopted.filter(|other| other.attribute(&list) == Some(announced)).count();
+        begun > 0 && begun == announced.split_whitespace().count()
     }
 
     /// The action has succeeded.

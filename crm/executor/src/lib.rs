@@ -96,6 +96,11 @@ impl Operation {
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
     }
+
+    /// Whether it has the running resource use new parameters. Before OCF 1.1, `reload` did that.
+    pub fn is_reload(&self) -> bool {
+        matches!(self.action.as_str(), "reload-agent" | "reload")
+    }
 }
 
 /// How a run ended, seen from outside the agent. The numbers are those of `op-status` in the CIB.
@@ -194,6 +199,12 @@ pub enum Input {
         /// The resource.
         resource: String,
     },
+    /// An operator has deleted the resource's history: if the next probe finds it running with the
+    /// configured parameters, these replace those of its start.
+    Refresh {
+        /// The resource.
+        resource: String,
+    },
     /// A run has ended.
     Finished {
         /// The run.
@@ -257,6 +268,9 @@ pub enum Effect {
     Report(Report),
     /// A recurring operation has had the same result as before.
     Unchanged(Report),
+    /// A recurring operation that has reported before will not run again. The report has its last exit
+    /// code, and the status [`Status::Cancelled`].
+    Retired(Report),
     /// The end of [`Input::StopAll`]: no agent is called any more.
     AllStopped {
         /// Resources that may still be running because their stops have failed.

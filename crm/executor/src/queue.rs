@@ -9,7 +9,7 @@ use std::time::Duration;
 use membership_base::Instant;
 
 use crate::activity::Activity;
-use crate::started::{Started, StartedWith};
+use crate::started::{Started, StartedWith, finds};
 use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
 
 use ending::Ending;
@@ -40,6 +40,8 @@ pub(crate) struct Job {
     call: u32,
     queued_at: Instant,
     not_before: Instant,
+    /// A probe with other parameters than those of the start. It only counts if it finds the resource.
+    tentative: bool,
 }
 
 /// One run of an agent.
@@ -121,6 +123,7 @@ impl Executor {
                 self.cancel(now, (resource, action, interval_ms), tag);
             }
             Input::Forget { resource } => self.end_recurring(now, |key| key.0 == resource),
+            Input::Refresh { resource } => self.started.refresh(resource),
             Input::Expect(migration) => {
                 if let Some(with) = self.started.expect(&migration) {
                     let (resource, with) = (migration.resource, Some(with));
@@ -189,15 +192,9 @@ impl Executor {
         // Monitors would find the resource gone, or in another role, and report a failure.
         if ends_monitors(&operation.action) {
             self.end_recurring(now, |key| key.0 == operation.resource);
-            if let Some(lane) = self.lanes.get_mut(&operation.resource) {
-                lane.waiting.retain(|job| job.operation.interval_ms == 0);
-            }
         }
         if operation.interval_ms > 0 {
             let key = recurring_key(&operation);
-            if let Some(lane) = self.lanes.get_mut(&operation.resource) {
-                lane.waiting.retain(|job| recurring_key(&job.operation) != key);
-            }
             self.end_recurring(now, |known| *known == key);
             let recurring = Recurring {
                 operation: operation.clone(),
@@ -216,26 +213,34 @@ impl Executor {
     /// for its first report, and is told that there will be none.
     fn end_recurring(&mut self, now: Instant, ends: impl Fn(&(String, String, u64)) -> bool) {
         let ended: Vec<_> = self.recurring.extract_if(.., |key, _| ends(key)).collect();
-        for (_, Recurring { operation, call, last, .. }) in ended {
-            if last.is_some() {
-                continue;
+        for (key, Recurring { operation, call, last, .. }) in ended {
+            if let Some(lane) = self.lanes.get_mut(&key.0) {
+                lane.waiting.retain(|job| recurring_key(&job.operation) != key);
             }
-            let reason = "it was ended before its first result";
-            self.effects.push_back(Effect::Report(Report {
-                operation,
-                call,
-                outcome: Outcome::broken(Status::Cancelled, code::ERROR, reason),
-                started: now,
-                ran: Duration::ZERO,
-                queued: Duration::ZERO,
-            }));
+            let outcome = match last {
+                Some((_, code)) => Outcome::broken(Status::Cancelled, code, ""),
+                None => {
+                    let reason = "it was ended before its first result";
+                    Outcome::broken(Status::Cancelled, code::ERROR, reason)
+                }
+            };
+            let (ran, queued) = (Duration::ZERO, Duration::ZERO);
+            let report = Report { operation, call, outcome, started: now, ran, queued };
+            let effect = if last.is_some() { Effect::Retired } else { Effect::Report };
+            self.effects.push_back(effect(report));
         }
     }
 
     pub(crate) fn enqueue(&mut self, now: Instant, operation: Operation, call: u32) {
         let not_before = now + Duration::from_millis(operation.start_delay_ms);
         let lane = self.lanes.entry(operation.resource.clone()).or_default();
-        lane.waiting.push_back(Job { operation, call, queued_at: now, not_before });
+        lane.waiting.push_back(Job {
+            operation,
+            call,
+            queued_at: now,
+            not_before,
+            tentative: false,
+        });
     }
 
     fn cancel(&mut self, now: Instant, key: (String, String, u64), tag: String) {
@@ -345,7 +350,9 @@ impl Executor {
         let Some(mut job) = next.and_then(|at| lane.waiting.remove(at)) else { return };
         self.runs += 1;
         let run = RunId(self.runs);
-        let prepared = self.started.prepare(&mut job.operation);
+        job.tentative = self.started.is_tentative(&job.operation);
+        let prepared =
+            if job.tentative { Ok(None) } else { self.started.prepare(&mut job.operation) };
         let prepared = match job.operation.agent.flaw() {
             Some(flaw) => Err(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw)),
             None => prepared,
@@ -385,6 +392,10 @@ impl Executor {
             return;
         };
         let current = lane.current.take().expect("the lane was found by its run");
+        if current.job.tentative && (current.timed_out || !finds(&outcome)) {
+            // It may still run with the parameters of its start.
+            return lane.waiting.push_front(current.job);
+        }
         let Job { operation, call, queued_at, .. } = current.job;
         let outcome = if current.timed_out {
             let reason = format!(
@@ -441,7 +452,8 @@ impl Executor {
 
 /// Whether an action ends the recurring operations of its resource, as it changes what they expect.
 pub fn ends_monitors(action: &str) -> bool {
-    matches!(action, "stop" | "promote" | "demote" | "migrate_to" | "migrate_from" | "reload-agent")
+    let moves = matches!(action, "stop" | "migrate_to" | "migrate_from");
+    moves || matches!(action, "promote" | "demote" | "reload-agent" | "reload")
 }
 
 fn recurring_key(operation: &Operation) -> (String, String, u64) {

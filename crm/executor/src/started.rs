@@ -6,8 +6,11 @@
 //!
 //! The options of its clone are kept too. Once the clone is deleted, plans no longer have them, and
 //! agents such as `pgsql` would refuse to demote, and report a stop without having done anything.
+//!
+//! A refresh is how an operator says that the resource has been changed by hand: the next probe tries
+//! the configured parameters first, and they are kept if it finds the resource.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use membership_base::mutant::{Mutant, mutant};
 use serde::{Deserialize, Serialize};
@@ -104,17 +107,26 @@ fn is_added(name: &str) -> bool {
 /// The executor keeps this for its own node. For a remote node all members keep it as well, as any of
 /// them may be the next one to be connected to it: they follow what is ordered and reported.
 #[derive(Clone, Debug, Default)]
-pub struct Started(BTreeMap<String, StartedWith>);
+pub struct Started {
+    kept: BTreeMap<String, StartedWith>,
+    /// Those of them that have been refreshed, and not probed since.
+    refreshed: BTreeSet<String>,
+}
+
+/// Whether a probe has found its resource running.
+pub(crate) fn finds(outcome: &Outcome) -> bool {
+    outcome.status == Status::Done && matches!(outcome.code, code::OK | code::PROMOTED)
+}
 
 impl Started {
     /// What was kept earlier.
     pub fn new(kept: BTreeMap<String, StartedWith>) -> Started {
-        Started(kept)
+        Started { kept, refreshed: BTreeSet::new() }
     }
 
     /// The resources with what they were started with.
     pub fn all(&self) -> &BTreeMap<String, StartedWith> {
-        &self.0
+        &self.kept
     }
 
     /// Another member is told to carry this out.
@@ -126,18 +138,35 @@ impl Started {
     /// Another member has told what it knows: this adds what is not known here.
     pub fn learn(&mut self, told: BTreeMap<String, StartedWith>) {
         for (resource, with) in told {
-            self.0.entry(resource).or_insert(with);
+            self.kept.entry(resource).or_insert(with);
         }
     }
 
     /// The resources and their parameters.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &StartedWith)> {
-        self.0.iter().map(|(resource, with)| (resource.as_str(), with))
+        self.kept.iter().map(|(resource, with)| (resource.as_str(), with))
     }
 
     /// Those that were started here, as opposed to those that may arrive.
     pub(crate) fn here(&self) -> impl Iterator<Item = &str> {
         self.iter().filter(|(_, with)| !with.inbound).map(|(resource, _)| resource)
+    }
+
+    pub(crate) fn refresh(&mut self, resource: String) {
+        if self.kept.contains_key(&resource) {
+            self.refreshed.insert(resource);
+        }
+    }
+
+    /// Whether an operation that is about to run is the first probe after a refresh, and has other
+    /// parameters than the start had.
+    pub(crate) fn is_tentative(&mut self, operation: &Operation) -> bool {
+        let is_probe = operation.action == "monitor" && operation.interval_ms == 0;
+        let has_agent = |with: &StartedWith| with.agent == operation.agent;
+        is_probe
+            && self.refreshed.remove(&operation.resource)
+            && self.kept.get(&operation.resource).is_some_and(has_agent)
+            && self.differs(operation)
     }
 
     /// Prepares an operation for its run. A start is recorded: the returned value has to be stored
@@ -179,11 +208,11 @@ impl Started {
                     operation.resource
                 ),
             )),
-            "reload-agent" => Ok(None),
+            _ if operation.is_reload() => Ok(None),
             // A recurring monitor has its own parameters.
             _ if operation.interval_ms > 0 => Ok(None),
             _ => {
-                if let Some(with) = self.0.get(&operation.resource)
+                if let Some(with) = self.kept.get(&operation.resource)
                     && !mutant(Mutant::StopParameters)
                 {
                     with.apply_to(operation);
@@ -191,7 +220,8 @@ impl Started {
                 // A migrated resource runs with the parameters that its source was started with. A
                 // promoted one may have become a promotable clone since its start.
                 let renews = operation.action == "migrate_from"
-                    || (operation.action == "promote" && self.0.contains_key(&operation.resource));
+                    || (operation.action == "promote"
+                        && self.kept.contains_key(&operation.resource));
                 let with = renews.then(|| StartedWith::of(operation));
                 Ok(with.map(|with| self.set(&operation.resource, with)))
             }
@@ -200,14 +230,14 @@ impl Started {
 
     /// Whether the resource was started here with other parameters than the operation has.
     fn differs(&self, operation: &Operation) -> bool {
-        let started = self.0.get(&operation.resource).filter(|with| !with.inbound);
+        let started = self.kept.get(&operation.resource).filter(|with| !with.inbound);
         started.is_some_and(|with| !with.matches(operation))
     }
 
     /// A resource may arrive here by a migration, with the parameters of that migration.
     pub(crate) fn expect(&mut self, migration: &Operation) -> Option<StartedWith> {
         // What an earlier migration announced may have had other parameters.
-        let known = self.0.get(&migration.resource).is_some_and(|with| !with.inbound);
+        let known = self.kept.get(&migration.resource).is_some_and(|with| !with.inbound);
         let with = StartedWith { inbound: true, ..StartedWith::of(migration) };
         (!known).then(|| self.set(&migration.resource, with))
     }
@@ -224,18 +254,18 @@ impl Started {
         if (outcome.status != Status::Done && !late) || operation.interval_ms > 0 {
             return None;
         }
-        let found = matches!(outcome.code, code::OK | code::PROMOTED);
-        if operation.action == "monitor" && found && operation.agent.class != "stonith" {
-            let known = self.0.get(&operation.resource).cloned();
-            if known.as_ref().is_some_and(|with| !with.inbound) {
+        if operation.action == "monitor" && finds(outcome) && operation.agent.class != "stonith" {
+            let known = self.kept.get(&operation.resource).cloned();
+            if known.as_ref().is_some_and(|with| !with.inbound && with.matches(operation)) {
                 return None;
             }
-            // A migration has brought it, or somebody else has started it.
+            let known = known.filter(|with| with.inbound);
+            // A migration has brought it, or somebody else has started or changed it.
             let with = known.unwrap_or_else(|| StartedWith::of(operation));
             let with = StartedWith { inbound: false, ..with };
             return Some(Some(self.set(&operation.resource, with)));
         }
-        let with = self.0.get(&operation.resource)?;
+        let with = self.kept.get(&operation.resource)?;
         match (operation.action.as_str(), outcome.code) {
             // A resource that is on its way here can still arrive after a stop that found nothing.
             ("stop", code::OK) if !with.inbound => {}
@@ -245,18 +275,19 @@ impl Started {
                 let with = StartedWith::of(operation);
                 return Some(Some(self.set(&operation.resource, with)));
             }
-            ("reload-agent", code::OK) => {
+            (_, code::OK) if operation.is_reload() => {
                 let with = StartedWith::of(operation);
                 return Some(Some(self.set(&operation.resource, with)));
             }
             _ => return None,
         }
-        self.0.remove(&operation.resource);
+        self.kept.remove(&operation.resource);
+        self.refreshed.remove(&operation.resource);
         Some(None)
     }
 
     fn set(&mut self, resource: &str, with: StartedWith) -> StartedWith {
-        self.0.insert(resource.to_owned(), with.clone());
+        self.kept.insert(resource.to_owned(), with.clone());
         with
     }
 }
@@ -382,6 +413,29 @@ mod tests {
             let given = params.iter().filter(|(name, _)| name == "CRM_meta_clone_max");
             assert_eq!(given.map(|(_, value)| value).collect::<Vec<_>>(), [max]);
         }
+    }
+
+    #[test]
+    fn a_refresh_adopts_the_configured_parameters_if_the_probe_finds_the_resource() {
+        let mut rig = Rig::new(BTreeMap::new());
+        rig.run(op("start", Some("1")), 0);
+        rig.input(Input::Refresh { resource: "vip".into() }, 0);
+        rig.run(op("monitor", Some("2")), 0);
+        assert_eq!(rig.last_call(), ("monitor", Some("2")));
+        rig.run(op("monitor", Some("3")), 0);
+        assert_eq!(rig.last_call(), ("monitor", Some("2")), "there was no further refresh");
+        assert!(rig.kept["vip"].params.contains(&("ip".into(), "2".into())));
+    }
+
+    #[test]
+    fn a_refresh_that_finds_nothing_probes_with_the_parameters_of_the_start_as_well() {
+        let mut rig = Rig::new(BTreeMap::new());
+        rig.run(op("start", Some("1")), 0);
+        rig.input(Input::Refresh { resource: "vip".into() }, 0);
+        rig.run(op("monitor", Some("2")), code::NOT_RUNNING);
+        let probe = |ip: &str| ("monitor".to_owned(), Some(ip.to_owned()));
+        assert_eq!(rig.called[1..], [probe("2"), probe("1")]);
+        assert_eq!(rig.reports.len(), 2, "only the second probe is reported");
     }
 
     #[test]

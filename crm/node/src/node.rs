@@ -3,6 +3,7 @@
 mod alerts;
 mod barrier;
 mod client;
+mod edits;
 mod effects;
 mod ending;
 mod log;

@@ -25,6 +25,12 @@ impl Dc {
         }
     }
 
+    /// Whether an earlier transition has already sent what an action would tell.
+    pub(super) fn is_redundant_notification(&self, action: &Action) -> bool {
+        self.post_notifications.repeats(action)
+            || self.execution.as_ref().is_some_and(|execution| execution.announces_adopted(action))
+    }
+
     /// Results may have been lost, so no notification can wait for them.
     pub(super) fn lose_track(&mut self) {
         self.post_notifications = PostNotifications::default();

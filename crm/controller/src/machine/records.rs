@@ -1,7 +1,9 @@
 //! What a member keeps in the CIB: the history of its own node, and those of the remote nodes that it is
 //! connected to.
 
-use cib_model::write::{RemotePresence, Update};
+use std::collections::BTreeMap;
+
+use cib_model::write::{RemotePresence, ResourceRecord, Update};
 use crm_executor::{Operation, Status};
 use membership_base::Instant;
 
@@ -151,6 +153,10 @@ impl Controller {
             updates.push(Update::ForgetHistory { node: id, resource });
             let under_way = history.forget(&name);
             updates.extend(under_way.map(|history| history.into_update(node.clone())));
+            if tag.is_none() {
+                let input = crm_executor::Input::Refresh { resource: name.clone() };
+                self.effects.push_back(order(remote.clone(), input));
+            }
             let input = crm_executor::Input::Forget { resource: name };
             self.effects.push_back(order(remote.clone(), input));
         }
@@ -162,6 +168,22 @@ impl Controller {
             None => self.broadcast(Message::Replan {
                 reason: format!("the history of node {} was cleaned", node.name),
             }),
+        }
+    }
+
+    /// Takes over the digests that a tool has written. A resource whose history it has deleted is
+    /// refreshed.
+    pub(super) fn history_edited(
+        &mut self,
+        remote: Option<String>,
+        edited: &BTreeMap<String, ResourceRecord>,
+    ) {
+        let Some(history) = self.history_of(remote.as_deref()) else { return };
+        history.adopt_digests(edited);
+        let deleted = history.resources().filter(|resource| !edited.contains_key(*resource));
+        for resource in deleted.cloned().collect::<Vec<_>>() {
+            self.effects
+                .push_back(order(remote.clone(), crm_executor::Input::Refresh { resource }));
         }
     }
 

@@ -75,6 +75,7 @@ impl AloneExecutor {
                 Effect::Report(report) => self.report(&report, true),
                 Effect::Unchanged(report) => self.report(&report, false),
                 Effect::Cancelled { operation, tag } => self.cancelled(operation, &tag),
+                Effect::Retired(_) => {}
                 // What runs here ends with the test; nobody takes it over.
                 Effect::Keep { .. } | Effect::AllStopped { .. } => {}
             }

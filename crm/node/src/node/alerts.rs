@@ -9,7 +9,7 @@ use cib_model::{RecordedNode, Time, expected_status};
 use cib_xml::Doc;
 use crm_alerts::{Event, FenceFailure};
 use crm_attributes::Written;
-use crm_executor::{Report, Status};
+use crm_executor::{Report, Status, code};
 use crm_fencer::Cause;
 use membership_base::{Instant, NodeId, View};
 
@@ -110,7 +110,12 @@ impl Node {
     }
 
     pub(super) fn alert_result(&mut self, now: Instant, node: String, report: &Report) {
-        let broken = match report.outcome.status {
+        // As in Pacemaker, a notification always counts as successful.
+        let (status, code) = match report.operation.action.as_str() {
+            "notify" => (Status::Done, code::OK),
+            _ => (report.outcome.status, report.outcome.code),
+        };
+        let broken = match status {
             Status::Done => None,
             Status::Cancelled => Some("Cancelled"),
             Status::TimedOut => Some("Timed Out"),
@@ -122,9 +127,9 @@ impl Node {
             resource: report.operation.resource.clone(),
             action: report.operation.action.clone(),
             interval_ms: report.operation.interval_ms,
-            code: report.outcome.code,
+            code,
             expected: expected_status(&report.operation.tag).unwrap_or(0),
-            broken: broken.map(|text| (report.outcome.status.number(), text)),
+            broken: broken.map(|text| (status.number(), text)),
             ran_ms: u64::try_from(report.ran.as_millis()).unwrap_or(u64::MAX),
         };
         self.alert(now, &event);

@@ -62,7 +62,12 @@ impl Node {
                     self.configure(now);
                 }
                 let changes = cib::changes(new, &patch);
-                if change.kept_changed {
+                if change.kept_changed || change.history_removed {
+                    self.adopt_history_edits(now);
+                }
+                if change.kept_changed
+                    && !self.adopt_attribute_edits(&patch, origin, asked.as_ref())
+                {
                     let by = asked.as_ref().map_or("", |asked| &asked.who.client);
                     let text = format!(
                         "{by} has changed or removed what the cluster itself keeps in the CIB: it \
@@ -222,6 +227,9 @@ impl Node {
             // Requested only while this node ends, which handles the result itself.
             crm_executor::Effect::AllStopped { .. } => {}
             crm_executor::Effect::Unchanged(_) => {}
+            crm_executor::Effect::Retired(report) => {
+                self.alert_result(now, self.name().to_owned(), &report);
+            }
             crm_executor::Effect::Report(report) => {
                 self.alert_result(now, self.name().to_owned(), &report);
                 self.pass_on_remote_history(now, &report);

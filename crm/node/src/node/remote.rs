@@ -101,6 +101,7 @@ impl Node {
                 self.alert_result(now, node.clone(), &report);
                 self.controller.handle(now, crm_controller::Input::RemoteReport { node, report });
             }
+            E::Retired(report) => self.alert_result(now, node, &report),
             E::Cancelled { operation, tag } => {
                 let cancelled = crm_controller::Input::RemoteCancelled { node, operation, tag };
                 self.controller.handle(now, cancelled);

@@ -3,6 +3,7 @@
 
 mod access;
 mod barrier;
+mod edits;
 mod leaving;
 mod log;
 mod names;
