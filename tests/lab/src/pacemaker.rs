@@ -55,16 +55,19 @@ impl LabBuilder {
 impl Cluster {
     /// Starts Corosync and Pacemaker on all nodes.
     pub fn start_pacemaker(&self) {
-        for node in self.nodes() {
-            let script = format!("{INSTALL}{START}");
-            self.spawn(node, &["sh", "-c", &script]).expect("a node that is on");
-        }
+        self.nodes().iter().for_each(|node| self.start_pacemaker_on(node));
         let names = format!("Online: [ {} ]", self.nodes().join(" "));
         self.wait("Pacemaker's nodes are online", || {
             self.nodes().iter().all(|node| {
                 self.in_pacemaker(node, "crm_mon -1").is_ok_and(|text| text.contains(&names))
             })
         });
+    }
+
+    /// Starts them on one node, and returns at once.
+    pub fn start_pacemaker_on(&self, node: &str) {
+        let script = format!("{INSTALL}{START}");
+        self.spawn(node, &["sh", "-c", &script]).expect("a node that is on");
     }
 
     /// Stops them, as their services do.

@@ -29,6 +29,7 @@ mod local_options;
 mod locks;
 mod mistakes;
 mod operator;
+mod oracle;
 mod orphans;
 mod package;
 mod pages;

@@ -30,7 +30,7 @@ mod world;
 pub use case::Case;
 pub use world::{
     Fault, Kind, Often, Planned, Report, Scenario, Told, all_stops_fail, cut_off_migration, draw,
-    fence_that_does_nothing, incompatible_release, one_stop_fails_everywhere, play,
+    fence_that_does_nothing, incompatible_release, one_stop_fails_everywhere, play, play_recorded,
     refused_everywhere, rolling_upgrade, run, short_outages, slow_start, two_nodes_apart,
 };
 

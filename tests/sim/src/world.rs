@@ -16,6 +16,7 @@ mod groups;
 mod host;
 mod logs;
 mod luck;
+mod recorder;
 mod recovery;
 mod releases;
 mod resources;
@@ -52,6 +53,7 @@ use event::{Event, What};
 pub(crate) use fault::duration;
 pub use fault::{Fault, Kind, Often};
 use host::Host;
+pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade};
 use resources::PROMOTED;
 pub use script::{
@@ -196,6 +198,7 @@ struct World {
     disks: disks::Disks,
     logs: logs::Logs,
     teller: story::Teller,
+    recorder: Option<recorder::Recorder>,
 }
 
 /// The wall-clock time at the beginning.
@@ -332,6 +335,7 @@ impl World {
             disks: disks::Disks::default(),
             logs: logs::Logs::default(),
             teller: story::Teller::default(),
+            recorder: None,
             scenario,
         }
     }
@@ -500,7 +504,8 @@ impl World {
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
         self.host(id).power = true;
-        if self.hosts[&id].daemon.is_some() {
+        let stays_down = self.recorder.as_ref().is_some_and(|recorder| recorder.down.contains(&id));
+        if self.hosts[&id].daemon.is_some() || stays_down {
             return;
         }
         if self.on_corosync {

@@ -94,6 +94,11 @@ const GROUPS: &[Group] = &[
         ]),
     },
     Group {
+        name: "oracle",
+        contents: "the calls of agents, compared with those recorded under Pacemaker",
+        tests: Tests::Modules(&["oracle"]),
+    },
+    Group {
         name: "storage",
         contents: "SBD, SCSI reservations, DLM and cluster file systems",
         tests: Tests::Modules(&["locks", "sbd", "storage"]),

@@ -17,7 +17,12 @@ use crate::{PROFILE, built, cargo, in_repository, root, run};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 2] = [".ci/run", "crm/stored/fixtures/record.sh"];
+const SCRIPTS: [&str; 4] = [
+    ".ci/run",
+    "crm/stored/fixtures/record.sh",
+    "tests/oracle/agents/alert",
+    "tests/oracle/agents/resource",
+];
 
 /// The end-to-end tests of the gate. The others only run with `--full`.
 const SMOKE: [&str; 10] = [

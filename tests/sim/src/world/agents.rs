@@ -63,6 +63,9 @@ impl World {
         operation: &crm_executor::Operation,
     ) {
         self.counts[1] += 1;
+        if self.run_recorder((id, incarnation), run, operation) {
+            return;
+        }
         // As in the daemon: a failed stop would have the node fenced, so it runs without the
         // secret.
         let (resource, params) = (&operation.resource, operation.params.clone());
@@ -241,6 +244,7 @@ impl World {
         if !self.alive(id, incarnation) {
             return;
         }
+        self.end_recorder(id, run);
         // It may have ended in the meantime.
         let Some(ended) = self.host(id).running.remove(&run) else { return };
         if self.rng.chance(500) {
@@ -257,6 +261,7 @@ impl World {
         if !self.alive(id, incarnation) {
             return;
         }
+        self.end_recorder(id, run);
         let Some(ended) = self.host(id).running.remove(&run) else { return };
         let Run { resource, action, .. } = &ended;
         let is_there = self.checker.is_active(resource, id);

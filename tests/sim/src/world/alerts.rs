@@ -23,6 +23,7 @@ impl World {
         call_id: AlertCallId,
         call: &AlertCall,
     ) {
+        self.recorder.iter_mut().for_each(|recorder| recorder.alert(id, call));
         let get = |name: &str| {
             let found = call.environment.iter().find(|(known, _)| known == name);
             found.map(|(_, value)| value.clone()).unwrap_or_default()
@@ -40,7 +41,12 @@ impl World {
         self.checker.require(in_order, || {
             format!("alerts: {recipient} gets event {event} of node {id} too early or too late")
         });
-        self.after(5, 3000, What::AlertDone { host: id, incarnation, call: call_id, recipient });
+        let slowest_ms = if self.recorder.is_some() { 20 } else { 3000 };
+        self.after(
+            5,
+            slowest_ms,
+            What::AlertDone { host: id, incarnation, call: call_id, recipient },
+        );
     }
 
     pub(super) fn alert_done(&mut self, id: NodeId, call: AlertCallId, recipient: &str) {

@@ -67,6 +67,7 @@ impl World {
         self.trace(|| format!("{id} loses power"));
         self.tell(|w| format!("{} loses power", w.names[&id]));
         self.faults.dumps.remove(&id);
+        self.recorder.iter_mut().for_each(|recorder| recorder.power_cut(id));
         self.stop_everything(id);
         self.host(id).power = false;
     }

@@ -1,0 +1,31 @@
+//! Agents see what they see under Pacemaker: the scenarios of `tests/oracle`, whose README says how to
+//! run and change them.
+
+use tests_oracle::File;
+
+/// How many milliseconds agents take on each node. The transcripts must not depend on that.
+const SPEEDS: [[u64; 3]; 2] = [[20, 60, 150], [150, 40, 10]];
+
+fn check(speeds: [u64; 3], accepts: bool) {
+    let all = move || {
+        let check = |mut file: File| {
+            let played = tests_sim::play_recorded(&file.scenario(""), speeds);
+            let transcript = played.map_err(|why| format!("{}: {why}", file.name))?;
+            if accepts {
+                file.accept(&transcript);
+            }
+            file.check(&transcript)
+        };
+        File::all().into_iter().filter_map(|file| check(file).err()).collect::<Vec<String>>()
+    };
+    // Immediate consequences of a step are handled recursively, which may exceed a test's stack.
+    let thread = std::thread::Builder::new().stack_size(256 << 20).spawn(all);
+    let wrong = thread.expect("a thread can be started").join().expect("scenarios can be played");
+    assert!(wrong.is_empty(), "{} wrong with {speeds:?}\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[test]
+fn agents_see_what_they_see_under_pacemaker() {
+    check(SPEEDS[0], std::env::var_os("UPDATE_EXPECT").is_some());
+    check(SPEEDS[1], false);
+}
