@@ -41,6 +41,8 @@ impl Dc {
         for owed in self.post_notifications.take_ready() {
             if self.notify(now, cluster, &owed.action, &owed.tag).is_some() {
                 self.post_notifications.sent(owed);
+                // A plan from before would go on listing the operation in its notifications.
+                self.want("the operations of a clone have ended");
             }
         }
     }
