@@ -21,6 +21,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     // For agents: another name of --update, and an option that only states the default.
     value("attr-value", 'v', ""),
     value("attr-section", 'S', "").implied("transient attributes are in the status section"),
+    value("section", ' ', "").implied("transient attributes are in the status section"),
     value("update-both", 'B', "Set value and delay (see --delay)"),
     flag("update-delay", 'Y', "Set only the delay (see --delay)"),
     flag("query", 'Q', "Print its value"),

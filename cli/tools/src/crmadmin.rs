@@ -27,6 +27,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("bash-export", 'B', "Print nodes as shell commands"),
     value("timeout", 't', "How long to wait"),
     value("ipc-name", 'i', "").idle("the daemon knows who asks"),
+    flag("health", 'H', ""),
     opt("quiet", 'q', Value::No, "Print only names"),
 ];
 
@@ -36,6 +37,10 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 }
 
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+    if given.has("health") {
+        let text = "--health is not supported, as in Pacemaker; use 'systole status'";
+        return Err(ToolError::new(exit::USAGE, text));
+    }
     match given.last_of(&["status", "pacemakerd", "dc_lookup", "nodes"]) {
         Some("nodes") => nodes(given, out),
         Some("dc_lookup") => dc(given, out),

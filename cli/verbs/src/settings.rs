@@ -117,7 +117,7 @@ mod tests {
         let of = |name: &str| details(options.iter().find(|s| s.name.ends_with(name)).unwrap());
         assert!(of("--listen").contains("In force: read by the tool"));
         assert!(of("--tls").contains("Without effect: the executor is on this host"));
-        let count = format!("{} in force, 1 without effect", options.len() - 1);
+        let count = format!("{} in force, 2 without effect", options.len() - 2);
         assert!(list(&options).ends_with(&format!("In all: {count}\n")));
         let everything = list(&named(None));
         for line in ["\ncluster option: ", "\n  crm_mon --one-shot ", "\n  TOOL --help "] {
