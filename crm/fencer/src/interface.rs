@@ -243,6 +243,11 @@ pub enum Effect {
         /// The node.
         target: String,
     },
+    /// A fence may have cut this node off from its storage, so it no longer counts as unfenced.
+    LockedOut {
+        /// The node.
+        target: String,
+    },
     /// An operation has ended, whoever requested it.
     Ended {
         /// The tickets of this node's requests that are answered by it.

@@ -25,6 +25,7 @@ mod audit;
 mod coverage;
 mod device;
 mod interface;
+mod lockout;
 mod operation;
 mod power;
 mod readiness;
@@ -90,6 +91,8 @@ pub struct Fencer {
     listed: BTreeMap<String, Vec<String>>,
     /// Devices that say that a missing node is off, as (node, device).
     off: BTreeSet<(String, String)>,
+    /// Nodes that have to be unfenced again; see [`lockout`].
+    locked_out: BTreeSet<String>,
     history: VecDeque<Record>,
     /// Whether other members may know of operations in progress that this one does not: not later
     /// than in the view that has brought them together, nor once part of the history was deleted, as
@@ -149,6 +152,7 @@ impl Fencer {
             tickets: Vec::new(),
             listed: BTreeMap::new(),
             off: BTreeSet::new(),
+            locked_out: BTreeSet::new(),
             history: VecDeque::new(),
             accepts_pending: false,
             verifier: Verifier::default(),
@@ -182,6 +186,7 @@ impl Fencer {
                 let meant = self.pending.values().filter(|r| names.contains(&r.target));
                 self.outdated.extend(meant.map(|r| r.id.clone()));
                 self.tell_checks(&names);
+                self.report_lockouts(&names);
             }
             Input::Returned { target } => {
                 let meant = self.pending.values().filter(|record| record.target == target);
@@ -339,6 +344,7 @@ impl Fencer {
             record.state = State::Failed(format!("node {owner}, which directed it, was lost"));
             record.cause = Some(Cause::Refused);
             record.at_s = self.wall_s(now);
+            self.note_end(&record, true);
             self.end(record);
         }
     }
@@ -385,6 +391,7 @@ impl Fencer {
                 self.begin(now, record, order);
             }
             Message::Run { id, attempt, executor, device, action, target, timeout_ms } => {
+                self.note_attempt(&device, &action, &target);
                 if executor == self.local {
                     self.run(id, attempt, &device, &action, &target, timeout_ms);
                 }
@@ -428,6 +435,14 @@ impl Fencer {
     /// Merges operations that began before this node joined. Those against this node itself are
     /// not history.
     fn learn(&mut self, records: Vec<Record>) {
+        // An earlier message may have called an operation pending whose end this node has missed. It would
+        // block all later ones on its target. What has become of the target since then is unknown.
+        for record in records.iter().filter(|r| r.state != State::Pending) {
+            if self.pending.contains_key(&record.id) && !self.owned.contains_key(&record.id) {
+                self.outdated.insert(record.id.clone());
+                self.end(record.clone());
+            }
+        }
         let known: BTreeSet<OperationId> = self.history().map(|r| r.id.clone()).collect();
         for record in records.into_iter().filter(|r| !known.contains(&r.id)) {
             if record.state == State::Pending {
@@ -669,6 +684,7 @@ impl Fencer {
                 }
                 operation::Step::Run { attempt, executor, device, action, timeout_ms } => {
                     let id = id.clone();
+                    self.note_attempt(&device, &action, &target);
                     if executor == self.local {
                         self.run(id, attempt, &device, &action, &target, timeout_ms);
                     } else {
@@ -730,6 +746,7 @@ impl Fencer {
             });
         }
         self.history.push_back(record.clone());
+        self.note_end(&record, record.device.is_some());
         self.effects.push_back(Effect::Ended { tickets, record, outdated });
         if failed {
             // It may have failed because an agent was too slow to say what it can do.

@@ -4,6 +4,7 @@ use super::*;
 
 mod devices;
 mod dumps;
+mod lockout;
 mod members;
 mod requests;
 mod verify;
@@ -41,6 +42,8 @@ struct Bench {
     log: Vec<String>,
     said: Vec<String>,
     ended: Vec<(Vec<u64>, Record)>,
+    /// Who has reported which node.
+    locked_out: Vec<(String, String)>,
 }
 
 impl Bench {
@@ -65,7 +68,15 @@ impl Bench {
             fencers.push(fencer);
         }
         let metadata = metadata.to_owned();
-        Bench { fencers, metadata, now: 0, log: Vec::new(), said: Vec::new(), ended: Vec::new() }
+        Bench {
+            fencers,
+            metadata,
+            now: 0,
+            log: Vec::new(),
+            said: Vec::new(),
+            ended: Vec::new(),
+            locked_out: Vec::new(),
+        }
     }
 
     fn request(&mut self, target: &str, action: &str) {
@@ -160,6 +171,7 @@ impl Bench {
                 self.fencers[ix].handle(at(self.now), Input::Finished { run, result });
             }
             Effect::PoweredOff { target } => self.log.push(format!("{target} is off")),
+            Effect::LockedOut { target } => self.locked_out.push((name, target)),
             Effect::Log(text) => self.said.push(text),
             Effect::Readiness(changed) if ix == 0 => {
                 self.said.extend(Verdict::all(&changed).iter().map(ToString::to_string));

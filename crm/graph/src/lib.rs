@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod reach;
 mod xml;
 
 use std::sync::Arc;
@@ -13,6 +14,12 @@ use serde::{Deserialize, Serialize};
 
 /// Text that many actions of a plan have in common.
 pub type Str = Arc<str>;
+
+/// The node attribute with the time at which a node was unfenced.
+pub const NODE_UNFENCED: &str = "#node-unfenced";
+
+/// The node attribute that is set from a failed unfencing until a successful one.
+pub const UNFENCING_FAILED: &str = "#unfencing-failed";
 
 /// A whole plan, from one CIB at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

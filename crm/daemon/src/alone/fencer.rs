@@ -82,7 +82,10 @@ impl AloneFencer {
                 }
                 Effect::Log(text) => info!("{text}"),
                 // Only a cluster has missing nodes, and nodes that fence each other.
-                Effect::PoweredOff { .. } | Effect::Readiness(_) | Effect::EndRun { .. } => {}
+                Effect::PoweredOff { .. }
+                | Effect::LockedOut { .. }
+                | Effect::Readiness(_)
+                | Effect::EndRun { .. } => {}
             }
         }
     }

@@ -137,3 +137,21 @@ fn a_member_that_joins_during_an_operation_merges_requests_with_it_as_the_others
         assert_eq!(fencer.pending.len(), 1, "{}", fencer.local);
     }
 }
+
+/// A history that was sent for an earlier view may be delivered after the end that the newcomer has missed.
+#[test]
+fn a_newcomer_ends_a_pending_operation_that_a_later_history_has_as_ended() {
+    let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
+    let mut bench = Bench::new(&["n1"], &config);
+    bench.request("n3", "reboot");
+    bench.settle(|_, _| Ok(String::new()));
+    let done = bench.ended[0].1.clone();
+    let mut newcomer = Fencer::new("n2", Incarnation(1), 0);
+    newcomer.handle(at(0), Input::View(vec!["n1".into(), "n2".into()]));
+    newcomer.handle(at(0), Input::Newcomers(vec!["n1".into()]));
+    for record in [Record { state: State::Pending, ..done.clone() }, done] {
+        let history = Message::History(vec![record.clone()]);
+        newcomer.handle(at(0), Input::Delivered("n1".into(), history));
+        assert!(newcomer.history().eq([&record]));
+    }
+}

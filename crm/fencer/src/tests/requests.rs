@@ -108,6 +108,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
                 | Effect::PoweredOff { .. }
                 | Effect::Readiness(_)
                 | Effect::EndRun { .. }
+                | Effect::LockedOut { .. }
                 | Effect::Log(_) => {}
             }
         }

@@ -165,6 +165,11 @@ impl Node {
             crm_fencer::Effect::PoweredOff { target } => {
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
+            crm_fencer::Effect::LockedOut { target } => {
+                let delete = crm_attributes::Change::Delete;
+                let update = crm_attributes::Update::new(&target, crm_graph::NODE_UNFENCED, delete);
+                self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
+            }
             crm_fencer::Effect::Ended { tickets, record, outdated } => {
                 self.alert_fencing(now, &record);
                 let error = match &record.state {

@@ -19,6 +19,8 @@ pub(super) struct Disks {
     slots: BTreeMap<NodeId, [Mail; DISKS]>,
     /// The target's daemon, if it had started, and its number of outages when the last message to it was written.
     sent: BTreeMap<NodeId, (Option<u64>, u32)>,
+    /// [`Disks::started`] of the target at that time.
+    sent_after: BTreeMap<NodeId, Option<u64>>,
     /// The last daemon of each node that has read its disks.
     started: BTreeMap<NodeId, u64>,
 }
@@ -76,6 +78,7 @@ impl World {
                 incarnation.is_none() || incarnation == self.disks.started.get(&target).copied();
             let sent = (incarnation.filter(|_| has_started), host.outages);
             self.disks.sent.insert(target, sent);
+            self.disks.sent_after.insert(target, self.disks.started.get(&target).copied());
         }
         let wait = if is_fence { Timeouts::default().msgwait() } else { Duration::ZERO };
         let done = What::FenceDone { host: id, incarnation, run, action, target };
@@ -86,7 +89,10 @@ impl World {
     pub(super) fn check_message(&mut self, target: NodeId) {
         let Some((incarnation, outages)) = self.disks.sent.get(&target).copied() else { return };
         let host = &self.hosts[&target];
-        let same = host.daemon.as_ref().map(|daemon| daemon.incarnation) == incarnation;
+        // A host without a daemon at both times may have had another one in between.
+        let last = self.disks.started.get(&target).copied();
+        let same = host.daemon.as_ref().map(|daemon| daemon.incarnation) == incarnation
+            && self.disks.sent_after.get(&target) == Some(&last);
         let lives = host.power && host.outages == outages && same && host.fed_at.is_some();
         self.checker
             .require(!lives, || format!("disks: node {target} counts as fenced and has not ended"));
