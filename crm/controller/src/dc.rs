@@ -772,7 +772,8 @@ impl Dc {
             self.pending.release();
             self.fences.release();
         }
-        if !execution.is_over(self.pending.apart() > 0 || self.retries.waits(now)) {
+        let unfences = self.fences.unfences_apart().next().is_some();
+        if !execution.is_over(self.pending.apart() > 0 || self.retries.waits(now) || unfences) {
             return;
         }
         let recheck = Duration::from_millis(cluster.options.recheck_ms);

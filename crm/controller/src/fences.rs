@@ -102,10 +102,21 @@ impl Fences {
     }
 
     /// Whether the action fences such a node. What depends on it waits as well; the rest of the
-    /// plan is carried out.
+    /// plan is carried out. A start waits for an unfencing of its node that an earlier plan has requested.
     pub(crate) fn holds(&self, action: &Action, attempts_max: u32) -> bool {
-        let target = action.on_node.as_deref().filter(|_| &*action.operation == "stonith");
-        target.is_some_and(|target| self.is_given_up(target, how(action), attempts_max))
+        let Some(node) = action.on_node.as_deref() else { return false };
+        match &*action.operation {
+            "stonith" => self.is_given_up(node, how(action), attempts_max),
+            "start" => self.unfences_apart().any(|target| target == node),
+            _ => false,
+        }
+    }
+
+    /// The nodes that are being unfenced although the current plan does not ask for it.
+    pub(crate) fn unfences_apart(&self) -> impl Iterator<Item = &str> {
+        let requests = self.fences.iter().filter(|((_, on), _)| *on);
+        let apart = requests.filter(|(_, f)| f.request.as_ref().is_some_and(|r| r.withdrawn));
+        apart.filter(|(_, fence)| fence.action_id.is_none()).map(|((target, _), _)| target.as_str())
     }
 
     /// Something has changed: nodes whose fence has failed too often get another attempt.

@@ -63,6 +63,10 @@ impl PendingOperations {
         self.0.entry(tag).or_insert(operation);
     }
 
+    pub(crate) fn contains(&self, tag: &str) -> bool {
+        self.0.contains_key(tag)
+    }
+
     /// The operation has ended.
     pub(crate) fn end(&mut self, tag: &str) -> Option<PendingOperation> {
         self.0.remove(tag)

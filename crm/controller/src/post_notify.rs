@@ -3,19 +3,22 @@
 //! Agents rely on a `post` notification after every start, stop, promotion and demotion, even a
 //! failed one. Pacemaker sends them before it plans again. Here the next plan does not wait, so the
 //! notifications are kept until the operations that they follow have ended. Only actions on the
-//! notified resources wait for them.
+//! notified resources wait for them, and those that the aborted transition ordered after them.
 //!
 //! They are dropped if a result may never arrive. The next plan then makes up for those of starts and
 //! promotions, from the `untold-*` marks in the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crm_graph::Action;
+use crm_graph::{Action, ActionKind, Str, Synapse, Transition};
 
 use crate::WireReport;
 
 /// An operation in flight: node, resource and action.
 pub(crate) type Awaited = (String, String, String);
+
+/// The actions that are ordered after a notification: resource and operation. A later plan may choose other nodes.
+pub(crate) type Followers = BTreeSet<(Str, Str)>;
 
 /// A notification of an aborted transition.
 #[derive(Debug)]
@@ -25,6 +28,7 @@ pub(crate) struct Owed {
     pub(crate) tag: String,
     /// The operations that must end first, each with whether it may fail.
     pub(crate) after: BTreeMap<Awaited, bool>,
+    pub(crate) followers: Followers,
 }
 
 /// A post-notification's node and resource, and the operation that it is about.
@@ -33,8 +37,8 @@ type Key = (String, String, String);
 #[derive(Debug, Default)]
 pub(crate) struct PostNotifications {
     owed: Vec<Owed>,
-    /// The resources of unanswered notifications, by transition key.
-    sent: BTreeMap<String, String>,
+    /// Unanswered notifications, by transition key.
+    sent: BTreeMap<String, Owed>,
     /// A later plan may contain these again.
     told: BTreeSet<Key>,
 }
@@ -49,14 +53,41 @@ pub(crate) fn key(action: &Action) -> Option<Key> {
     Some((node.to_owned(), resource.to_string(), about.to_owned()))
 }
 
+/// The operations that wait for an action through nothing but pseudo-actions and notifications.
+pub(crate) fn followers(transition: &Transition, action: &Action) -> Followers {
+    let (mut found, mut passed) = (Followers::new(), BTreeSet::from([action.id]));
+    loop {
+        let known = passed.len();
+        for Synapse { action, inputs, .. } in &transition.synapses {
+            if !inputs.iter().any(|input| passed.contains(input)) {
+                continue;
+            }
+            found.extend(action.resource.iter().map(|r| (r.id.clone(), action.operation.clone())));
+            if action.kind == ActionKind::Pseudo || &*action.operation == "notify" {
+                passed.insert(action.id);
+            }
+        }
+        if passed.len() == known {
+            return found;
+        }
+    }
+}
+
 impl PostNotifications {
     /// Keeps a notification, unless an earlier transition has left the same one.
     pub(crate) fn keep(&mut self, new: Owed) {
         let wanted = key(&new.action);
-        let is_kept = self.owed.iter().any(|owed| key(&owed.action) == wanted);
-        if !is_kept && !self.repeats(&new.action) {
-            self.owed.push(new);
+        let repeats = self.repeats(&new.action);
+        match self.owed.iter_mut().find(|owed| key(&owed.action) == wanted) {
+            Some(kept) => kept.followers.extend(new.followers),
+            None if repeats => {}
+            None => self.owed.push(new),
         }
+    }
+
+    /// Keeps the orderings of a notification that the aborted transition has sent itself.
+    pub(crate) fn keep_in_flight(&mut self, sent: Owed) {
+        self.sent.insert(sent.tag.clone(), sent);
     }
 
     /// An operation has ended.
@@ -78,7 +109,7 @@ impl PostNotifications {
     /// A notification from [`PostNotifications::take_ready`] has been sent.
     pub(crate) fn sent(&mut self, owed: Owed) {
         if let Some(key) = key(&owed.action) {
-            self.sent.insert(owed.tag, key.1.clone());
+            self.keep_in_flight(owed);
             self.told.insert(key);
         }
     }
@@ -95,11 +126,13 @@ impl PostNotifications {
         !self.told.is_empty() && key(action).is_some_and(|key| self.told.contains(&key))
     }
 
-    /// Whether an action has to wait because an instance of its resource has yet to be notified.
+    /// Whether an action has to wait because a notification that comes before it has not ended.
     pub(crate) fn holds(&self, action: &Action) -> bool {
         let Some(resource) = &action.resource else { return false };
-        let owed = self.owed.iter().filter_map(|owed| Some(&*owed.action.resource.as_ref()?.id));
-        owed.chain(self.sent.values().map(String::as_str)).any(|id| id == &*resource.id)
+        self.owed.iter().chain(self.sent.values()).any(|owed| {
+            owed.action.resource.as_ref().is_some_and(|notified| notified.id == resource.id)
+                || owed.followers.contains(&(resource.id.clone(), action.operation.clone()))
+        })
     }
 
     /// A transition has completed, so no later one repeats what was sent before it.

@@ -119,6 +119,12 @@ impl Execution {
         )
     }
 
+    /// The actions that have been started and have not ended.
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Action> {
+        let actions = self.transition.synapses.iter().map(|synapse| &synapse.action);
+        actions.filter(|action| self.running.contains(&action.id))
+    }
+
     /// The action with this number.
     pub(crate) fn action(&self, id: u32) -> Option<&Action> {
         self.transition.synapses.iter().map(|s| &s.action).find(|a| a.id == id)

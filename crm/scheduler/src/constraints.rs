@@ -10,6 +10,7 @@ mod location;
 mod order;
 mod orders;
 mod ticket;
+mod unfencing;
 
 use cib_model::{Constraint, ResourceSet, Role, Str, TicketState};
 use fixedbitset::FixedBitSet;
@@ -64,6 +65,7 @@ impl Constrained {
         constrained.apply_node_health();
         constrained.unpack_constraints();
         constrained.apply_node_criteria();
+        constrained.avoid_failed_unfencing();
         constrained.create_internal_constraints();
         constrained.handle_config_changes();
         constrained

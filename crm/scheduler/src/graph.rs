@@ -1,7 +1,10 @@
 //! Creates the transition graph from the actions.
 
+mod dependents_first;
 mod details;
 mod detained;
+mod in_flight;
+mod probes_first;
 
 use std::collections::BTreeSet;
 
@@ -14,6 +17,13 @@ use crate::ordering::{Ordered, is_wanted};
 /// Number of an action within the transition.
 pub(crate) fn number(action: ActionIx) -> u32 {
     action.0 + 1
+}
+
+impl ActionIx {
+    /// The reverse of [`number`].
+    pub(crate) fn of(action: &crm_graph::Action) -> ActionIx {
+        ActionIx(action.id - 1)
+    }
 }
 
 /// The graph of all actions that have to be carried out.
@@ -56,6 +66,9 @@ builds_on!(Graph<'_>, ordered: Ordered);
 impl Graph<'_> {
     fn filled(mut self) -> Transition {
         let mut shared = Shared::default();
+        if self.config.under_way {
+            self.keep_orderings_in_flight();
+        }
         for rsc in self.top.clone() {
             self.graph_resource(rsc, &mut shared);
         }
@@ -68,6 +81,10 @@ impl Graph<'_> {
         }
         self.transition.recheck_by = self.recheck_by;
         self.add_outside();
+        if self.config.under_way {
+            self.stop_dependents_first();
+            self.probe_before_interrupting(&mut shared);
+        }
         self.transition.detained = self.detained();
         self.transition
     }
@@ -76,10 +93,7 @@ impl Graph<'_> {
         match self[rsc].variant {
             Variant::Primitive | Variant::Group => self.graph_own(rsc, shared),
             Variant::Clone => {
-                for action in self[rsc].actions.clone().into_iter().rev() {
-                    self.action_flags(action, None);
-                }
-                self.create_notifications(rsc);
+                self.finish_clone(rsc);
                 for child in self[rsc].children.clone() {
                     self.graph_resource(child, shared);
                 }

@@ -61,14 +61,14 @@ pub fn schedule(cib: &Arc<Doc>, now: Time, flags: PlanFlags, transition_id: u32)
 
 /// As [`schedule`], for a model that has already been read.
 pub fn schedule_model(model: Arc<Model>, now: Time, flags: PlanFlags, transition_id: u32) -> Plan {
-    let mut ordered = order(Status::new(model.clone(), now, flags));
-    let stuck = ordered.stuck_migrations();
-    if !stuck.is_empty() {
-        let mut status = Status::new(model, now, flags);
-        status.abandon_migrations(&stuck);
-        ordered = order(status);
-    }
-    Plan::new(ordered, transition_id)
+    let plan_without = |migrations: &[RscIx]| {
+        let mut status = Status::new(model.clone(), now, flags);
+        status.abandon_migrations(migrations);
+        Plan::new(order(status), transition_id)
+    };
+    let plan = plan_without(&[]);
+    let stuck = plan.ordered().stuck_migrations(&plan.transition);
+    if stuck.is_empty() { plan } else { plan_without(&stuck) }
 }
 
 /// As [`schedule`], for a CIB that has already been interpreted.

@@ -7,11 +7,13 @@ mod relations;
 mod update;
 mod variants;
 
+use crm_graph::{Action, Transition};
 use rustc_hash::FxHashMap;
 
 use self::variants::PartFlags;
 use crate::actions::Scheduled;
-use crate::base::{ActionFlags, ActionIx, RscIx, builds_on, task};
+use crate::base::{ActionFlags, ActionIx, OrderFlags, RscIx, Sym, builds_on, task};
+use crate::constraints::Ordering;
 
 pub(crate) use inputs::is_wanted;
 
@@ -22,21 +24,29 @@ pub(crate) struct Ordered {
     depth: u32,
     /// By the action of a clone.
     part_flags: FxHashMap<ActionIx, PartFlags>,
+    /// The mandatory orders between stops and demotions of different resources.
+    pub(crate) down_orders: Vec<(Task, Task)>,
 }
+
+/// A resource, and the name of one of its actions.
+pub(crate) type Task = (RscIx, Sym);
 
 builds_on!(Ordered, scheduled: Scheduled);
 
 impl Ordered {
     pub(crate) fn new(scheduled: Scheduled) -> Ordered {
-        let mut ordered = Ordered { scheduled, depth: 0, part_flags: FxHashMap::default() };
+        let down_orders = scheduled.orderings.iter().filter_map(down_order).collect();
+        let part_flags = FxHashMap::default();
+        let mut ordered = Ordered { scheduled, depth: 0, part_flags, down_orders };
         ordered.apply_orderings();
         ordered
     }
 
-    /// Resources that have arrived on the target of their migration and cannot be taken over there,
-    /// for want of quorum for example. Without a stop on the target they would remain there unnoticed
-    /// once they are stopped on the source.
-    pub(crate) fn stuck_migrations(&self) -> Vec<RscIx> {
+    /// Resources whose migration cannot be completed, and that have to be stopped and started instead:
+    /// - those that have arrived on the target and cannot be taken over there, for want of quorum for
+    ///   example. They would remain there unnoticed once they are stopped on the source;
+    /// - those whose migration closes a cycle, as when what they depend on restarts on the target.
+    pub(crate) fn stuck_migrations(&self, transition: &Transition) -> Vec<RscIx> {
         if !self.config.under_way {
             return Vec::new();
         }
@@ -45,6 +55,21 @@ impl Ordered {
             let arrivals = self.actions_exact(*rsc, task::MIGRATE_FROM, 0, target);
             arrivals.iter().any(|action| !self[*action].is(ActionFlags::RUNNABLE))
         };
-        (0..self.rscs.len()).map(|at| RscIx(at as u32)).filter(is_stuck).collect()
+        let mut stuck: Vec<RscIx> =
+            (0..self.rscs.len()).map(|at| RscIx(at as u32)).filter(is_stuck).collect();
+        let migrates = |action: &Action| &*action.operation == "migrate_from";
+        if transition.synapses.iter().any(|synapse| migrates(&synapse.action)) {
+            let in_cycles = transition.in_cycles().into_iter().filter(|action| migrates(action));
+            stuck.extend(in_cycles.filter_map(|action| self[ActionIx::of(action)].rsc));
+        }
+        stuck
     }
+}
+
+/// The two sides of an order, if it is the reverse of a mandatory one between starts or promotions.
+fn down_order(order: &Ordering) -> Option<(Task, Task)> {
+    let (first, then) = ((order.rsc1?, order.key1?.0), (order.rsc2?, order.key2?.0));
+    let goes_down = |(_, name): Task| matches!(name, task::STOP | task::DEMOTE);
+    let is_reverse = order.flags == OrderFlags::ORDERED | OrderFlags::THEN_IMPLIES_FIRST;
+    (is_reverse && goes_down(first) && goes_down(then)).then_some((first, then))
 }

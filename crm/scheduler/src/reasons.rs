@@ -39,6 +39,8 @@ pub enum Reason {
     Utilization,
     /// It is locked to a node that was shut down.
     ShutdownLock,
+    /// It requires unfencing, and that has failed for the node.
+    UnfencingFailed,
     /// The colocation with this id.
     Colocation(Str),
 }

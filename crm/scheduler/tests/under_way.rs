@@ -498,3 +498,75 @@ fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
     assert!(!forgets(""));
     assert!(forgets("param db other=1"), "it may be due to the former parameters");
 }
+
+/// DRBD's fence handler changes the configuration during the promotion.
+#[test]
+fn a_start_waits_for_a_pending_promotion_and_its_notifications_in_any_order_of_elements() {
+    let clone = "<clone id=\"k\"><meta_attributes id=\"m\"><nvpair id=\"m1\" \
+         name=\"promotable\" value=\"true\"/><nvpair id=\"m2\" name=\"notify\" value=\"true\"/>\
+         </meta_attributes><primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/></clone>";
+    let fs = "<primitive id=\"fs\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
+    let constraints = "<rsc_location id=\"l\" rsc=\"k\" role=\"Promoted\" node=\"n1\" score=\"100\"/>\
+         <rsc_order id=\"o\" first=\"k\" first-action=\"promote\" then=\"fs\" then-action=\"start\"/>";
+    for resources in [format!("{clone}{fs}"), format!("{fs}{clone}")] {
+        let plan = plan(&resources, constraints, &history("a", "promote", true));
+        assert!(comes_after(&plan, "fs_start_0", "a_promote_0"), "{plan:?}");
+        assert!(comes_after(&plan, "fs_start_0", "a_post_notify_promote_0"), "{plan:?}");
+    }
+}
+
+/// The daemon of `a` has restarted, and has found the address but not yet the database.
+#[test]
+fn a_healthy_resource_is_stopped_only_after_the_probes_and_a_failed_one_at_once() {
+    let waits = |failure: &str| {
+        let plan = running(&format!(
+            "node a\nnode b\nprimitive vip\nprimitive db\nclone dbs db promotable=true\n\
+             colocation c vip dbs INFINITY with-rsc-role=Promoted\nrunning vip a\nrunning db b\n\
+             unknown db a\n{failure}"
+        ));
+        assert!(plan.iter().any(|(key, _)| key == "vip_stop_0 a"), "{plan:?}");
+        let probe = plan.iter().find(|(key, _)| key.ends_with("_monitor_0 a")).unwrap();
+        comes_after(&plan, "vip_stop_0 a", &probe.0)
+    };
+    assert!(waits(""));
+    assert!(!waits("failed vip a monitor 1"));
+}
+
+const UNFENCING: &str = "node a\nnode b\nfencing\nagent disks stonith:fence_x\n\
+    primitive disks provides=unfencing\nprimitive db\nattr a #node-unfenced=1\n";
+
+/// `app` is stopped before `b` is unfenced, and `db` is probed after that.
+#[test]
+fn a_stop_does_not_wait_for_a_probe_that_waits_for_it() {
+    let plan =
+        running(&format!("{UNFENCING}primitive app\norder o db app\nrunning app b\nunknown db b"));
+    assert!(comes_after(&plan, "db_monitor_0 b", "app_stop_0 b"), "{plan:?}");
+    let (_, inputs) = plan.iter().find(|(key, _)| key == "app_stop_0 b").unwrap();
+    assert!(inputs.is_empty(), "{plan:?}");
+}
+
+#[test]
+fn a_node_whose_unfencing_has_failed_is_avoided_and_holds_nothing_up() {
+    let plan = running(&format!(
+        "{UNFENCING}location l db b 100\nunknown db b\nattr b #unfencing-failed=true"
+    ));
+    assert!(comes_after(&plan, "db_start_0 a", "db_monitor_0 b"), "{plan:?}");
+    assert!(plan.iter().any(|(key, _)| key == "stonith-b-on b"), "it is tried again: {plan:?}");
+    assert!(!comes_after(&plan, "db_start_0 a", "stonith-b-on b"), "{plan:?}");
+}
+
+#[test]
+fn a_promoted_instance_that_an_ordering_restarts_is_promoted_again() {
+    let plan = running(
+        "node a\nprimitive net\nprimitive db\nclone dbs db promotable=true\norder o net dbs\n\
+         attr a master-db=10\nrunning db a Promoted",
+    );
+    assert!(comes_after(&plan, "db_promote_0 a", "db_start_0 a"), "{plan:?}");
+}
+
+/// `db` ran on a node that has just been fenced.
+#[test]
+fn a_dependent_is_stopped_before_what_it_depends_on_is_recovered() {
+    let plan = running("node a\nprimitive db\nprimitive app\norder o db app\nrunning app a");
+    assert!(comes_after(&plan, "db_start_0 a", "app_stop_0 a"), "{plan:?}");
+}

@@ -38,8 +38,9 @@ const SMOKE: [&str; 10] = [
     "demo::an_ordinary_user_can_try_it",
 ];
 
-/// The ignored unit test that reads the conformance suites.
-const NEEDS_SUITES: &str = "package(cli-operator) & binary(=text)";
+/// The ignored unit tests that read the conformance suites.
+const NEEDS_SUITES: &str =
+    "(package(cli-operator) & binary(=text)) | (package(crm-scheduler) & binary(=replanning))";
 
 /// What to do about steps that cannot run here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

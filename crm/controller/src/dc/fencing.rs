@@ -2,7 +2,8 @@
 
 use cib_model::write as cib;
 use cib_model::write::{Presence, RemotePresence};
-use crm_attributes::Update;
+use crm_attributes::{Change, Update};
+use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 use membership_base::Instant;
 
 use super::Dc;
@@ -86,7 +87,10 @@ impl Dc {
     ) {
         if action == "on" {
             let at = cluster.wall_s(now).to_string();
-            let mut updates = vec![Update::set(target, "#node-unfenced", &at)];
+            let mut updates = vec![
+                Update::set(target, NODE_UNFENCED, &at),
+                Update::new(target, UNFENCING_FAILED, Change::Delete),
+            ];
             let devices = self.fences.unfenced_by(target, request);
             updates.extend(devices.iter().map(|(name, value)| Update::set(target, name, value)));
             self.effects.push_back(Effect::Attributes(updates));
@@ -169,6 +173,12 @@ impl Dc {
             self.fences.withdrawn(target, action);
             self.log(Level::Info, format!("node {target} is not fenced: {error}"));
             return;
+        }
+        if action == "on" {
+            self.effects.push_back(Effect::Attributes(vec![
+                Update::new(target, NODE_UNFENCED, Change::Delete),
+                Update::set(target, UNFENCING_FAILED, "true"),
+            ]));
         }
         let (what, consequence) = match action {
             "on" => ("unfenced", "resources that require unfencing do not start there until it is"),

@@ -1,5 +1,6 @@
 //! How the DC sends the post-notifications of aborted transitions; see [`crate::post_notify`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crm_graph::Action;
@@ -8,7 +9,7 @@ use membership_base::Instant;
 use super::{Dc, remote_of};
 use crate::cluster::Cluster;
 use crate::history::History;
-use crate::post_notify::{Owed, PostNotifications};
+use crate::post_notify::{Owed, PostNotifications, followers, key};
 use crate::underway::operation;
 use crate::{Effect, Message, Underway};
 
@@ -19,10 +20,19 @@ impl Dc {
         if execution.aborted.is_none() {
             return self.post_notifications.completed();
         }
-        for (action, after) in execution.owed_notifications() {
-            let owed = Owed { action: action.clone(), tag: self.tag(action), after };
-            self.post_notifications.keep(owed);
-        }
+        let owed = |action: &Action, after| Owed {
+            action: action.clone(),
+            tag: self.tag(action),
+            after,
+            followers: followers(&execution.transition, action),
+        };
+        let waiting = execution.owed_notifications().into_iter();
+        let waiting: Vec<Owed> = waiting.map(|(action, after)| owed(action, after)).collect();
+        let sent = execution.running().filter(|action| key(action).is_some());
+        let sent = sent.map(|action| owed(action, BTreeMap::new()));
+        let sent: Vec<Owed> = sent.filter(|sent| self.pending.contains(&sent.tag)).collect();
+        waiting.into_iter().for_each(|owed| self.post_notifications.keep(owed));
+        sent.into_iter().for_each(|sent| self.post_notifications.keep_in_flight(sent));
     }
 
     /// Whether an earlier transition has already sent what an action would tell.

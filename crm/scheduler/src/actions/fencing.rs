@@ -12,8 +12,7 @@ impl Scheduled {
         action: ActionIx,
         order: OrderFlags,
     ) {
-        let device = self[rsc].is(RscFlags::FENCE_DEVICE) && self.config.unfencing;
-        if !device && !self[rsc].is(RscFlags::NEEDS_UNFENCING) {
+        if !self.waits_for_unfencing(rsc) {
             return;
         }
         let unfence = self.fence_op(node, Some("on"), true, None, false);
@@ -183,6 +182,11 @@ impl Scheduled {
 
     fn start_vs_fencing(&mut self, rsc: RscIx, fencing: ActionIx) {
         let Some(target) = self[fencing].node else { return };
+        // A guest is fenced by a stop or probe of its machine, which may need the connection to a remote host.
+        let connects = self[rsc].is(RscFlags::REMOTE_CONNECTION) && self[rsc].launcher.is_none();
+        if self.config.under_way && connects && self.is_guest(target) {
+            return;
+        }
         for action in self[rsc].actions.clone().into_iter().rev() {
             match self[action].needs {
                 Requires::Nothing => {}
@@ -237,6 +241,6 @@ impl Scheduled {
     }
 
     pub(super) fn is_unfenced(&self, node: NodeIx) -> bool {
-        self.attr(node, "#node-unfenced").is_some_and(|v| v != "0")
+        self.attr(node, crm_graph::NODE_UNFENCED).is_some_and(|v| v != "0")
     }
 }

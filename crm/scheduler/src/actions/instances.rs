@@ -3,7 +3,7 @@
 use cib_model::INFINITY;
 
 use super::Scheduled;
-use crate::base::{ActionFlags, ActionIx, RscFlags, RscIx, Sym, task};
+use crate::base::{ActionFlags, RscFlags, RscIx, task};
 
 /// What the instances of a collective resource do, taken together.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,8 +45,6 @@ impl Scheduled {
         let start = self.rsc_pseudo(collective, task::START, !activity.starting, true);
         let started = self.rsc_pseudo(collective, task::RUNNING, !activity.starting, false);
         self[started].priority = INFINITY;
-        let pending = instances.iter().any(|i| self.is_pending_inside(*i, task::START));
-        self.include_if_pending(started, pending);
         if activity.active || activity.starting {
             self[started].set(ActionFlags::RUNNABLE);
         }
@@ -58,21 +56,6 @@ impl Scheduled {
         }
         if self.is_clone(collective) {
             self.start_stop_notifications(collective, start, started, stop, stopped);
-        }
-    }
-
-    /// Whether this operation is pending for any primitive within a resource.
-    pub(super) fn is_pending_inside(&self, rsc: RscIx, task: Sym) -> bool {
-        let r = &self[rsc];
-        r.pending_action == Some(task)
-            || r.children.iter().any(|c| self.is_pending_inside(*c, task))
-    }
-
-    /// Actions ordered after a group or clone have to wait for operations pending in it. So the
-    /// pseudo-action that marks its completion goes into the graph, although it is optional.
-    pub(super) fn include_if_pending(&mut self, end: ActionIx, pending: bool) {
-        if pending && self.config.under_way {
-            self[end].set(ActionFlags::ALWAYS_IN_GRAPH);
         }
     }
 
@@ -124,8 +107,6 @@ impl Scheduled {
         let promote = self.rsc_pseudo(clone, task::PROMOTE, !promoting, true);
         let promoted = self.rsc_pseudo(clone, task::PROMOTED, !promoting, true);
         self[promoted].priority = INFINITY;
-        let pending = self.is_pending_inside(clone, task::PROMOTE);
-        self.include_if_pending(promoted, pending);
         let demote = (task::DEMOTE, !demoting);
         self.role_notifications(clone, promote, promoted, demote);
         for instance in self[clone].children.clone() {

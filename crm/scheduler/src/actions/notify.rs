@@ -222,7 +222,9 @@ impl Scheduled {
             if !lost && !a.is(ActionFlags::RUNNABLE) {
                 continue;
             }
-            n.is_new |= begins && n.action == Some(a.task);
+            let is_pending = (r.pending_action, r.pending_node) == (Some(a.task), Some(node));
+            let has_begun = !begins || (self.config.under_way && is_pending);
+            n.is_new |= !has_begun && n.action == Some(a.task);
             match a.task {
                 task::START => n.start.push((rsc, Some(node))),
                 task::STOP => n.stop.push((rsc, Some(node))),
@@ -403,7 +405,9 @@ impl Scheduled {
             if lost && stop.is_some_and(|s| self[s].is(ActionFlags::PSEUDO)) {
                 continue;
             }
-            self.notify_action(rsc, node, n.pre, n.pre_done, n);
+            if n.is_new || !self.config.under_way {
+                self.notify_action(rsc, node, n.pre, n.pre_done, n);
+            }
             if name == task::DEMOTE || stop.is_none_or(|s| self[s].is(ActionFlags::OPTIONAL)) {
                 self.post_notify_action(rsc, node, n);
             }

@@ -70,13 +70,7 @@ impl Scheduled {
             names.extend([task::DEMOTE, task::DEMOTED, task::PROMOTE, task::PROMOTED]);
         }
         for name in names {
-            let end = self.rsc_pseudo(rsc, name, true, true);
-            let pending = match name {
-                task::RUNNING => self.is_pending_inside(rsc, task::START),
-                task::PROMOTED => self.is_pending_inside(rsc, task::PROMOTE),
-                _ => false,
-            };
-            self.include_if_pending(end, pending);
+            self.rsc_pseudo(rsc, name, true, true);
         }
     }
 
@@ -267,6 +261,7 @@ impl Scheduled {
             && r.next_role > Role::Stopped
             && node.is_some()
             && r.assigned_node() == node
+            && !(self.config.under_way && node.is_some_and(|node| r.pending_stops.contains(&node)))
     }
 
     fn stop_everywhere(&mut self, rsc: RscIx, optional: bool) {

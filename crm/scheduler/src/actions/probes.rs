@@ -222,7 +222,9 @@ impl Scheduled {
     /// Whether a probe can be made at once. Whatever else it waits for, such as the machine of a guest
     /// node, may itself wait for a promotion.
     fn is_probed_at_once(&self, rsc: RscIx, node: NodeIx) -> bool {
-        let is_open = !self[rsc].is(RscFlags::NEEDS_UNFENCING) || self.is_unfenced(node);
+        let is_open = !self[rsc].is(RscFlags::NEEDS_UNFENCING)
+            || self.is_unfenced(node)
+            || self.has_failed_unfencing(node);
         is_open && (!self.is_remote_kind(node) || (self.is_remote(node) && self.is_connected(node)))
     }
 
@@ -241,7 +243,10 @@ impl Scheduled {
     fn probe_action(&mut self, rsc: RscIx, node: NodeIx) -> ActionIx {
         let probe = self.rsc_action(rsc, task::MONITOR, 0, task::MONITOR, Some(node), false);
         self[probe].clear(ActionFlags::OPTIONAL);
-        self.order_vs_unfencing(rsc, node, probe, OrderFlags::ORDERED);
+        // Starts on all nodes wait for the probe, so it does not wait for an unfencing that fails.
+        if !self.has_failed_unfencing(node) {
+            self.order_vs_unfencing(rsc, node, probe, OrderFlags::ORDERED);
+        }
         if !self[rsc].active.contains(&node) {
             self.expect_result(probe, 7);
         } else if self[rsc].orig_role == Role::Promoted {

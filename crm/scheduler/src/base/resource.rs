@@ -155,6 +155,8 @@ pub(crate) struct Rsc {
     pub(crate) launched: Vec<RscIx>,
     pub(crate) pending_action: Option<Sym>,
     pub(crate) pending_node: Option<NodeIx>,
+    /// The nodes on which a stop is pending.
+    pub(crate) pending_stops: Vec<NodeIx>,
     /// When it began, in seconds since the epoch.
     pub(crate) pending_since: Option<i64>,
     /// Starts and promotions that the instances of its clone have yet to be told of.
@@ -210,6 +212,7 @@ impl Rsc {
             launched: Vec::new(),
             pending_action: None,
             pending_node: None,
+            pending_stops: Vec::new(),
             pending_since: None,
             untold: Vec::new(),
             dangling_sources: Vec::new(),

@@ -326,9 +326,13 @@ impl Constrained {
 
     fn promotable_constraints(&mut self, clone: RscIx, ordered: bool) {
         self.promotable_restart(clone);
+        // An ordering may restart the promoted instance. Pacemaker's plan then lacks the promotion, and the monitor of
+        // the promoted role fails.
+        let mut again = OrderFlags::ORDERED;
+        again.set(OrderFlags::FIRST_IMPLIES_THEN, self.config.under_way);
         let mut previous: Option<RscIx> = None;
         for instance in self[clone].children.clone() {
-            self.order_rscs(instance, task::DEMOTE, instance, task::PROMOTE, OrderFlags::ORDERED);
+            self.order_rscs(instance, task::DEMOTE, instance, task::PROMOTE, again);
             self.order_rscs(clone, task::PROMOTE, instance, task::PROMOTE, OrderFlags::ORDERED);
             self.order_rscs(instance, task::PROMOTE, clone, task::PROMOTED, OrderFlags::ORDERED);
             if let Some(last) = previous.filter(|_| ordered) {

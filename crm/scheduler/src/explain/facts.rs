@@ -226,6 +226,10 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
             let lock = plan[rsc].lock_node.map_or("a node", |n| &*plan[n].name).to_owned();
             (format!("locked to {lock}, which was shut down cleanly (shutdown-lock)"), None)
         }
+        Reason::UnfencingFailed => (
+            format!("{name} could not be unfenced; 'systole stonith history' has the reason"),
+            None,
+        ),
         Reason::Colocation(constraint) => colocation(plan, rsc, constraint),
     }
 }

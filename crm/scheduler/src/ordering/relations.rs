@@ -3,8 +3,8 @@
 use cib_model::Role;
 use smallvec::smallvec;
 
-use super::Ordered;
-use crate::base::{ActionFlags, ActionIx, OrderFlags, RscIx, task};
+use super::{Ordered, is_wanted};
+use crate::base::{ActionFlags, ActionIx, OrderFlags, Rel, RscIx, task};
 use crate::constraints::Ordering;
 
 impl Ordered {
@@ -108,9 +108,23 @@ impl Ordered {
         if !input.flags.contains(OrderFlags::GUEST_ALLOWED) && on_own_guest {
             return true;
         }
-        input.flags == OrderFlags::IF_ON_SAME_NODE_OR_TARGET
+        let needs_capacity = input.flags == OrderFlags::IF_ON_SAME_NODE_OR_TARGET
             && rsc.is_some()
-            && self[action].task == task::MIGRATE_TO
-            && self.graph_has_loop(action, action, i)
+            && self[action].task == task::MIGRATE_TO;
+        let may_loop = needs_capacity || self.stops_after_unfenced_probe(action, input.action);
+        may_loop && self.graph_has_loop(action, action, i)
+    }
+
+    /// Whether a stop is ordered after a probe that waits for unfencing. The unfencing in turn waits for the stops on
+    /// its node. In such a loop the probe gives way: it only might have made the stop unnecessary.
+    fn stops_after_unfenced_probe(&self, action: ActionIx, first: ActionIx) -> bool {
+        let (then, probe) = (&self[action], &self[first]);
+        let is_unfencing =
+            |rel: &Rel| self[rel.action].task == task::STONITH && is_wanted(&self[rel.action]);
+        self.config.unfencing
+            && (probe.task, probe.interval) == (task::MONITOR, 0)
+            && !matches!(then.task, task::START | task::PROMOTE)
+            && (is_wanted(then) || then.is(ActionFlags::PSEUDO))
+            && probe.before.iter().any(is_unfencing)
     }
 }

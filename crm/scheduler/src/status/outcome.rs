@@ -443,6 +443,7 @@ impl Status {
                 self.set_active(h.rsc);
             }
             "promote" => self[h.rsc].orig_role = Role::Promoted,
+            "stop" => self[h.rsc].pending_stops.push(h.node),
             "migrate_to" if self[h.node].unclean => {
                 let target = self.op(h.op).migrate_target();
                 if let Some(target) = target.and_then(|t| self.find_node(t)) {

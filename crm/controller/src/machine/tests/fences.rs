@@ -344,7 +344,7 @@ fn a_dc_that_is_being_unfenced_has_others_unfenced_too_and_records_with_what() {
         _ => None,
     });
     let written: Vec<&str> = written.unwrap_or_default();
-    assert_eq!(written, ["#node-unfenced", "#digests-all"], "{effects:?}");
+    assert_eq!(written, ["#node-unfenced", "#unfencing-failed", "#digests-all"], "{effects:?}");
 }
 
 /// The confirmation may come while the members change, so that the CIB does not have it yet.

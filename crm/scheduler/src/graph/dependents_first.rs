@@ -1,0 +1,77 @@
+//! Stops a dependent before the inactive resource that it depends on is started.
+//!
+//! When a node is lost, the plan stops the dependents of its resources first, and then recovers these. The fence
+//! erases the node's history, so a later plan only sees inactive resources, and would start them at once. If that plan
+//! were aborted as well, the next one would find everything active, and never restart the dependents.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::Role;
+use crm_graph::{ActionKind, Synapse};
+
+use super::Graph;
+use crate::base::{ActionIx, RscIx, Sym, task};
+use crate::ordering::Task;
+
+impl Graph<'_> {
+    pub(super) fn stop_dependents_first(&mut self) {
+        let mut orders: BTreeMap<Task, Vec<Task>> = BTreeMap::new();
+        for (first, then) in self.down_orders.iter().filter(|(_, then)| self.is_down(*then)) {
+            orders.entry(*first).or_default().push(*then);
+        }
+        let active: Vec<Task> =
+            orders.keys().copied().filter(|first| !self.is_down(*first)).collect();
+        let mut doable = None;
+        for first in &active {
+            let mut stops = self.operations(*first);
+            if stops.is_empty() {
+                continue;
+            }
+            // A stop that is never carried out must not block more than it does anyway.
+            let doable = doable.get_or_insert_with(|| self.transition.doable());
+            stops.retain(|stop| doable.contains(stop));
+            for (rsc, down) in followers(&orders, *first) {
+                let up = if down == task::DEMOTE { task::PROMOTE } else { task::START };
+                for start in self.operations((rsc, up)) {
+                    self.order_unless_cyclic(&stops, start);
+                }
+            }
+        }
+    }
+
+    /// Whether there is nothing to stop, or to demote.
+    fn is_down(&self, (rsc, down): Task) -> bool {
+        let role = self.state(rsc, true);
+        role <= Role::Stopped || (down == task::DEMOTE && role < Role::Promoted)
+    }
+
+    /// The numbers of the operations of a resource's primitives that are in the graph.
+    fn operations(&self, (rsc, name): (RscIx, Sym)) -> Vec<u32> {
+        let is_meant = |synapse: &&Synapse| {
+            let action = &self[ActionIx::of(&synapse.action)];
+            let is_inside = |own: RscIx| own == rsc || self.is_parent(own, rsc);
+            synapse.action.kind == ActionKind::Resource
+                && action.task == name
+                && action.rsc.is_some_and(is_inside)
+        };
+        self.transition.synapses.iter().filter(is_meant).map(|s| s.action.id).collect()
+    }
+
+    fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {
+        let later = self.transition.waiting_for(then);
+        let synapse = self.transition.synapses.iter_mut().find(|s| s.action.id == then);
+        let inputs = &mut synapse.expect("the action is from the graph").inputs;
+        let is_new = |first: &&u32| !later.contains(first) && !inputs.contains(first);
+        let new: Vec<u32> = firsts.iter().filter(is_new).copied().collect();
+        inputs.extend(new);
+    }
+}
+
+/// What is ordered after `first`, directly or indirectly.
+fn followers(orders: &BTreeMap<Task, Vec<Task>>, first: Task) -> BTreeSet<Task> {
+    let (mut found, mut todo) = (BTreeSet::new(), vec![first]);
+    while let Some(at) = todo.pop() {
+        todo.extend(orders.get(&at).into_iter().flatten().filter(|then| found.insert(**then)));
+    }
+    found
+}

@@ -1,0 +1,57 @@
+//! Keeps the orderings of an aborted plan whose operations are still in flight.
+//!
+//! A pending start or promotion is an optional action, because a required one would restart what depends on it. The
+//! pseudo-actions that mark its completion are then optional too, and would be left out of the graph together with
+//! every ordering that leads through them.
+
+use super::Graph;
+use crate::base::{ActionFlags, ActionIx, RscIx, Variant, task};
+
+impl Graph<'_> {
+    /// Must run before any action is added to the graph: an action only waits for those known to be in it by then.
+    pub(super) fn keep_orderings_in_flight(&mut self) {
+        for rsc in self.top.clone() {
+            let inner = self.bundled_clone(rsc).filter(|_| self[rsc].variant == Variant::Bundle);
+            if let Some(clone) = inner.or(Some(rsc).filter(|rsc| self.is_clone(*rsc))) {
+                self.finish_clone(clone);
+            }
+        }
+        let all = (0..self.actions.len()).map(|at| ActionIx(at as u32));
+        let mut todo: Vec<ActionIx> = all.filter(|action| self.continues(*action)).collect();
+        while let Some(action) = todo.pop() {
+            for then in self[action].after.clone().iter().map(|rel| rel.action) {
+                if self.marks_completion(then) && !self[then].is(ActionFlags::ALWAYS_IN_GRAPH) {
+                    self[then].set(ActionFlags::ALWAYS_IN_GRAPH);
+                    todo.push(then);
+                }
+            }
+        }
+    }
+
+    /// Settles the flags of a clone's own actions, and creates its notifications.
+    pub(super) fn finish_clone(&mut self, clone: RscIx) {
+        for action in self[clone].actions.clone().into_iter().rev() {
+            self.action_flags(action, None);
+        }
+        self.create_notifications(clone);
+    }
+
+    /// Whether an action is a pending operation, or ends the notifications about an earlier one.
+    fn continues(&self, action: ActionIx) -> bool {
+        let a = &self[action];
+        let Some(rsc) = a.rsc else { return false };
+        match a.task {
+            task::START | task::PROMOTE => {
+                self.is_primitive(rsc) && a.is(ActionFlags::ALWAYS_IN_GRAPH)
+            }
+            task::NOTIFIED => !a.is(ActionFlags::OPTIONAL),
+            _ => false,
+        }
+    }
+
+    fn marks_completion(&self, action: ActionIx) -> bool {
+        let a = &self[action];
+        // The last is for a set with `require-all="false"`, or for `clone-min`.
+        matches!(a.task, task::RUNNING | task::PROMOTED) || a.required_runnable_before > 0
+    }
+}

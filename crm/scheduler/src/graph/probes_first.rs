@@ -1,0 +1,76 @@
+//! Lets stops of healthy resources wait for the probes of the same plan.
+//!
+//! A plan assumes that a resource is inactive wherever it has yet to be probed. After a daemon restart or a refresh
+//! that is wrong, and the plan would restart dependents, or move resources to a node that only looks empty. The
+//! first probe that finds something aborts the plan, so nothing that waits for the probes is ever carried out in error.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crm_graph::{ActionKind, Synapse};
+
+use super::details::Shared;
+use super::{Graph, number};
+use crate::base::{ActionFlags, ActionIx, RscFlags, task};
+
+impl Graph<'_> {
+    pub(super) fn probe_before_interrupting(&mut self, shared: &mut Shared) {
+        let synapses = &self.transition.synapses;
+        // Only probes that wait for nothing, so that no cycle can result.
+        let free = synapses.iter().filter(|s| s.inputs.is_empty() && self.is_probe(s));
+        let probes: Vec<u32> = free.map(|synapse| synapse.action.id).collect();
+        if probes.is_empty() {
+            return;
+        }
+        let urgent = self.urgent_actions();
+        let can_wait = |s: &Synapse| interrupts(s) && !urgent.contains(&s.action.id);
+        let waiting: Vec<usize> =
+            (0..synapses.len()).filter(|at| can_wait(&synapses[*at])).collect();
+        if waiting.is_empty() {
+            return;
+        }
+        let probed = self.pseudo_action("probes_complete");
+        self[probed].set(ActionFlags::ALWAYS_IN_GRAPH);
+        self.graph_action(probed, shared);
+        let synapses = &mut self.transition.synapses;
+        synapses.last_mut().expect("the pseudo-action has been added").inputs = probes;
+        waiting.into_iter().for_each(|at| synapses[at].inputs.push(number(probed)));
+    }
+
+    fn is_probe(&self, synapse: &Synapse) -> bool {
+        let action = &self[ActionIx::of(&synapse.action)];
+        action.task == task::MONITOR && action.interval == 0
+    }
+
+    /// The actions that no result of a probe can make unnecessary, with all that they wait for.
+    fn urgent_actions(&self) -> BTreeSet<u32> {
+        let synapses = &self.transition.synapses;
+        let by_id: BTreeMap<u32, &Synapse> = synapses.iter().map(|s| (s.action.id, s)).collect();
+        let mut todo: Vec<&Synapse> = synapses.iter().filter(|s| self.is_urgent(s)).collect();
+        let mut urgent = BTreeSet::new();
+        while let Some(synapse) = todo.pop() {
+            if urgent.insert(synapse.action.id) {
+                todo.extend(synapse.inputs.iter().filter_map(|id| by_id.get(id)));
+            }
+        }
+        urgent
+    }
+
+    fn is_urgent(&self, synapse: &Synapse) -> bool {
+        let action = &self[ActionIx::of(&synapse.action)];
+        let (Some(rsc), Some(node)) = (action.rsc, action.node) else { return false };
+        let has_to_go = self[rsc].any(RscFlags::FAILED | RscFlags::REMOVED)
+            || !self.available(node)
+            || !self.config.quorate;
+        has_to_go && matches!(action.task, task::STOP | task::DEMOTE)
+    }
+}
+
+/// Whether an action takes a resource out of service, or announces that.
+fn interrupts(synapse: &Synapse) -> bool {
+    let action = &synapse.action;
+    let operation = match &*action.operation {
+        "notify" => action.attribute("CRM_meta_notify_operation").unwrap_or_default(),
+        operation => operation,
+    };
+    action.kind == ActionKind::Resource && matches!(operation, "stop" | "demote" | "migrate_to")
+}

@@ -1,0 +1,114 @@
+//! Reads and changes the CIB of a run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cib_model::write::{NodeIdentity, Update};
+use cib_model::{Model, Role, Time};
+use cib_store::{Context, Operation, Who};
+use cib_xml::{Doc, Node};
+use crm_scheduler::overview::{NodeSort, Overview, overview};
+
+use crate::small::NOW;
+
+/// What really runs: resource and node, and whether it is promoted.
+pub(crate) type Active = BTreeMap<(String, String), bool>;
+
+/// The id of the first node. The DC is not in the CIB, so that no plan fences it.
+const FIRST_ID: usize = 2;
+
+/// A CIB as the controllers need it: cluster nodes have numbers as ids, and no operation is pending, as nobody
+/// would report its result.
+pub(crate) fn prepared(doc: &Doc) -> Doc {
+    let mut doc = doc.clone();
+    let view = view(&doc);
+    let members = view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
+    let ids: BTreeMap<String, String> =
+        members.zip(FIRST_ID..).map(|(node, id)| (node.id.to_string(), id.to_string())).collect();
+    let new_id = |element: Node<'_>| {
+        let node = match element.name() {
+            "node" | "node_state" => element,
+            "lrm" | "transient_attributes" => element.parent()?,
+            _ => return None,
+        };
+        let old = node.attr("id")?;
+        Some((element.id(), ids.get(old).map_or(old, String::as_str).to_owned()))
+    };
+    let changes: Vec<_> = doc.root().descendants().filter_map(new_id).collect();
+    changes.into_iter().for_each(|(element, id)| doc.set_attr(element, "id", &id));
+    delete(&mut doc, "//lrm_rsc_op[@op-status='-1']");
+    remove_instance_numbers(&mut doc, &view);
+    doc
+}
+
+/// Old versions of Pacemaker recorded instances of anonymous clones with their numbers. A controller never does.
+fn remove_instance_numbers(doc: &mut Doc, view: &Overview) {
+    let is_anonymous = |id: &str| view.resources.iter().any(|r| !r.unique && *r.def.id == *id);
+    let entries = doc.root().descendants().filter(|element| element.name() == "lrm_resource");
+    for entry in entries.map(Node::id).collect::<Vec<_>>() {
+        let old = doc.node(entry).attr("id").unwrap_or_default().to_owned();
+        let new = cib_model::base_name(&old);
+        if new == old || !is_anonymous(new) {
+            continue;
+        }
+        if doc.node(entry).parent().is_some_and(|all| all.find_id(new).is_some()) {
+            doc.detach(entry);
+            continue;
+        }
+        let rename = |e: Node<'_>| Some((e.id(), e.attr("id")?.replacen(&old, new, 1)));
+        let elements = doc.node(entry).children().chain([doc.node(entry)]);
+        let changes: Vec<_> = elements.filter_map(rename).collect();
+        changes.into_iter().for_each(|(element, id)| doc.set_attr(element, "id", &id));
+    }
+}
+
+pub(crate) fn view(doc: &Doc) -> Overview {
+    let now = Time::from_epoch(NOW);
+    overview(Arc::new(Model::from_doc(&doc.clone().into(), now)), now)
+}
+
+/// What runs according to the history.
+pub(crate) fn active(doc: &Doc) -> Active {
+    let view = view(doc);
+    let primitives =
+        view.resources.iter().filter(|r| r.children.is_empty() && r.replicas.is_empty());
+    let mut active = Active::new();
+    for resource in primitives {
+        let id = if resource.unique { &resource.id } else { &resource.def.id };
+        for node in &resource.nodes {
+            let place = (id.to_string(), view.nodes[*node].name.to_string());
+            active.insert(place, resource.role == Role::Promoted);
+        }
+    }
+    active
+}
+
+pub(crate) fn apply(doc: &mut Doc, operation: &Operation) {
+    let who = Who { internal: true, ..Who::default() };
+    cib_store::apply(doc, operation, &Context::of(&who)).unwrap();
+}
+
+pub(crate) fn record(doc: &mut Doc, updates: &[Update]) {
+    apply(doc, &Operation::record(updates));
+}
+
+pub(crate) fn delete(doc: &mut Doc, xpath: &str) {
+    apply(doc, &Operation::DeleteAll { xpath: xpath.to_owned() });
+}
+
+/// A remote node has its name as its id.
+pub(crate) fn identity(doc: &Doc, name: &str) -> NodeIdentity {
+    let mut nodes = cib_model::section(doc.root(), "nodes").into_iter().flat_map(|n| n.children());
+    let id = nodes.find(|node| node.attr("uname") == Some(name)).and_then(|node| node.attr("id"));
+    NodeIdentity { id: id.unwrap_or(name).to_owned(), name: name.to_owned() }
+}
+
+pub(crate) fn set_attribute(doc: &mut Doc, node: &str, name: &str, value: Option<String>) {
+    clear_attributes(doc, node, &format!("@name='{name}'"));
+    let (node, name) = (identity(doc, node), name.to_owned());
+    record(doc, &[Update::Attribute { node, set: None, name, value, utilization: false }]);
+}
+
+pub(crate) fn clear_attributes(doc: &mut Doc, node: &str, test: &str) {
+    delete(doc, &format!("//node_state[@uname='{node}']/transient_attributes//nvpair[{test}]"));
+}

@@ -1,0 +1,425 @@
+//! Real controllers around a CIB, with instant message delivery and operations that end in random order.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cib_model::write::{Presence, Update};
+use cib_model::{ModelCache, Time};
+use cib_store::Version;
+use cib_xml::Doc;
+use crm_controller::{CibChange, Controller, Effect, Fenced, Input, Message, Options, Setup};
+use crm_executor::{Agent, Input as Order, Operation, Outcome, Report, code};
+use crm_graph::Transition;
+use crm_history::Note;
+use crm_scheduler::overview::{NodeSort, NodeView};
+use crm_scheduler::{PlanFlags, schedule_model};
+use membership_base::{Incarnation, Instant, NodeId, Rng, View};
+
+use crate::checks::{Checker, Step};
+use crate::cib::{self, Active};
+use crate::small::NOW;
+
+const DC: NodeId = NodeId(1);
+
+/// How often a disturbed run aborts a transition at most.
+const ABORTS_MAX: u32 = 12;
+
+/// A run with more plans does not converge.
+const PLANS_MAX: u32 = 80;
+
+/// The result of a run.
+pub(crate) struct Run {
+    pub(crate) cib: Doc,
+    pub(crate) active: Active,
+    /// Whether it ended because nothing more could be done.
+    pub(crate) converged: bool,
+    /// The operations, in the order in which they began.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) faults: Vec<String>,
+    pub(crate) log: Vec<String>,
+}
+
+enum InFlight {
+    /// On a member, or through it on a remote node.
+    Operation {
+        member: NodeId,
+        remote: Option<String>,
+        operation: Operation,
+    },
+    Fence(Fenced),
+    Plan(u32, Transition),
+}
+
+struct Cluster {
+    cib: Arc<Doc>,
+    cache: ModelCache,
+    /// The resource that each guest node runs in.
+    guests: Vec<(String, String)>,
+    active: Active,
+    names: BTreeMap<NodeId, String>,
+    members: BTreeMap<NodeId, Controller>,
+    inputs: VecDeque<(NodeId, Input)>,
+    in_flight: Vec<InFlight>,
+    /// While the controllers join, what they write would replace the status of the case.
+    is_joining: bool,
+    /// The plan that the DC has asked for.
+    wanted: Option<u32>,
+    /// The last plan that it was given.
+    offered: Option<Transition>,
+    now: Instant,
+    calls: u32,
+    plans: u32,
+    checker: Checker,
+}
+
+/// Runs until nothing is left to do. With a seed, transitions are aborted at random.
+pub(crate) fn run(doc: &Doc, active: &Active, seed: Option<u64>) -> Run {
+    let mut rng = Rng::new(seed.unwrap_or(0));
+    // With a limit, some actions are ready and have not begun.
+    let limit = seed.map_or(0, |seed| [0, 1, 0, 2][seed as usize % 4]);
+    let mut cluster = Cluster::joined(doc, active, limit);
+    let specified = cluster.plan(PlanFlags::default(), 0);
+    cluster.checker.planned(&specified);
+    let mut aborts = seed.map_or(0, |_| ABORTS_MAX);
+    let (mut is_last, mut begun) = (false, 0);
+    while cluster.plans < PLANS_MAX {
+        cluster.deliver();
+        let count = cluster.in_flight.len();
+        if count == 0 {
+            // The timer of a controller, or its periodic recheck, may lead to more.
+            let steps = cluster.checker.steps.len();
+            if cluster.wait() {
+                continue;
+            } else if is_last && steps == begun {
+                break;
+            }
+            (is_last, begun) = (true, steps);
+            cluster.abort();
+        } else if aborts > 0 && rng.chance(2000 / (4 + count as u64)) {
+            aborts -= 1;
+            cluster.abort();
+        } else {
+            // Planning is faster than any agent, unless the run is disturbed.
+            let is_plan = |what: &InFlight| matches!(what, InFlight::Plan(..));
+            let plan = cluster.in_flight.iter().position(is_plan);
+            let plan = plan.filter(|_| seed.is_none() || rng.chance(700));
+            cluster.end(plan.unwrap_or_else(|| rng.below(count as u64) as usize));
+        }
+    }
+    let Cluster { cib, active, plans, checker, .. } = cluster;
+    let (steps, faults, log) = checker.finish(&active);
+    Run { cib: Arc::unwrap_or_clone(cib), active, converged: plans < PLANS_MAX, steps, faults, log }
+}
+
+impl Cluster {
+    fn joined(doc: &Doc, active: &Active, node_actions: u32) -> Cluster {
+        let view = cib::view(doc);
+        let nodes = view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
+        let nodes = nodes.map(|node| (NodeId(node.id.parse().unwrap()), node.name.to_string()));
+        let names: BTreeMap<_, _> = nodes.chain([(DC, "the-dc".to_owned())]).collect();
+        let wall_ms = latest_change(doc) * 1000;
+        let controller = |local: &NodeId| {
+            let setup = Setup {
+                local: *local,
+                nodes: names.clone(),
+                cluster_name: String::new(),
+                incarnation: Incarnation(1),
+                wall_ms,
+                left_running: BTreeMap::new(),
+                patience: Duration::ZERO,
+                start_standby: None,
+                watchdog: None,
+            };
+            (*local, Controller::new(setup))
+        };
+        let guest = |node: &NodeView| {
+            Some((node.name.to_string(), view.resources[node.launcher?].id.to_string()))
+        };
+        let mut cluster = Cluster {
+            cib: Arc::new(doc.clone()),
+            cache: ModelCache::default(),
+            guests: view.nodes.iter().filter_map(guest).collect(),
+            active: active.clone(),
+            members: names.keys().map(controller).collect(),
+            names,
+            inputs: VecDeque::new(),
+            in_flight: Vec::new(),
+            is_joining: true,
+            wanted: None,
+            offered: None,
+            now: Instant(0),
+            calls: latest_call(doc),
+            plans: 0,
+            checker: Checker::default(),
+        };
+        let members: Vec<NodeId> = cluster.names.keys().copied().collect();
+        let quorate = cib_model::is_true(doc.root().attr("have-quorum"));
+        let options = Options { node_actions, fence_limit: 0, recheck_ms: 0, ..Options::default() };
+        cluster.tell_all(&Input::Options(options));
+        cluster.tell_all(&Input::View(View { id: 1, members, quorate, ..View::default() }));
+        cluster.tell_all(&Input::Synced { seen: Vec::new() });
+        cluster.deliver();
+        for node in view.nodes.iter().filter(|node| node.sort != NodeSort::Cluster) {
+            let hosts = view.nodes.iter().filter(|host| host.online && !host.unclean);
+            let mut routers = hosts.filter(|host| {
+                active.contains_key(&(node.name.to_string(), host.name.to_string()))
+            });
+            if let Some(router) = routers.next().and_then(|host| host.id.parse().ok()) {
+                cluster.connect(NodeId(router), &node.name);
+            }
+        }
+        cluster.is_joining = false;
+        cluster
+    }
+
+    /// Tells the controllers of a connection that the history has.
+    fn connect(&mut self, to: NodeId, remote: &str) {
+        let agent = Agent {
+            class: "ocf".into(),
+            provider: Some("pacemaker".into()),
+            name: "remote".into(),
+        };
+        let operation = Operation { agent, ..operation(remote, "start", 0) };
+        let message = Message::Execute { to, operation, remote: None, instance: false };
+        self.tell_all(&Input::Delivered { sender: DC, message });
+        self.deliver();
+        self.end(0);
+        self.deliver();
+    }
+
+    fn tell_all(&mut self, input: &Input) {
+        self.inputs.extend(self.names.keys().map(|id| (*id, input.clone())));
+    }
+
+    fn plan(&mut self, flags: PlanFlags, number: u32) -> Transition {
+        let now = Time::from_epoch(NOW);
+        schedule_model(Arc::new(self.cache.read(&self.cib, now)), now, flags, number).transition
+    }
+
+    fn abort(&mut self) {
+        self.checker.note("abort".to_owned());
+        let message = Message::Replan { reason: "the test asks for it".to_owned() };
+        self.inputs.push_back((DC, Input::Delivered { sender: DC, message }));
+    }
+
+    /// Advances the clock to the DC's next timer, if that is near.
+    fn wait(&mut self) -> bool {
+        let dc = self.members.get_mut(&DC).unwrap();
+        let soon = self.now + Duration::from_secs(10);
+        let Some(at) = dc.poll_timeout().filter(|at| *at <= soon) else { return false };
+        self.now = at.max(self.now + Duration::from_millis(1));
+        dc.handle_timeout(self.now);
+        self.carry_out(DC);
+        true
+    }
+
+    /// Delivers all messages, and then begins the plan that the DC wants.
+    fn deliver(&mut self) {
+        while let Some((to, input)) = self.inputs.pop_front() {
+            self.members.get_mut(&to).unwrap().handle(self.now, input);
+            self.carry_out(to);
+        }
+        if let Some(number) = self.wanted.take_if(|_| !self.is_joining) {
+            self.plans += 1;
+            let plan = self.plan(PlanFlags::to_carry_out(), number);
+            self.in_flight.push(InFlight::Plan(number, plan));
+        }
+    }
+
+    fn carry_out(&mut self, member: NodeId) {
+        while let Some(effect) = self.members.get_mut(&member).unwrap().poll_effect() {
+            match effect {
+                // The members' controllers do not have the history that the case began with.
+                Effect::Broadcast(Message::ForgetFailure { to, remote, resource }) => {
+                    let node = remote.unwrap_or_else(|| to.to_string());
+                    let id = format!("{resource}_last_failure_0");
+                    let forget = Update::ForgetOperation { node, resource, id };
+                    self.write(member, Effect::Cib(vec![forget]));
+                }
+                Effect::Broadcast(message) => {
+                    self.tell_all(&Input::Delivered { sender: member, message });
+                }
+                Effect::Log(..) | Effect::LogAbout(..) => {}
+                Effect::Schedule { plan } => self.wanted = Some(plan),
+                Effect::Execute(order) => self.order(member, None, order),
+                Effect::ExecuteRemotely { node, input } => self.order(member, Some(node), input),
+                Effect::Fence { ticket, target, action, incarnation, .. } => {
+                    self.checker.begins(Step::fence(&target, &action), &self.active);
+                    let (tickets, client) = (vec![ticket], String::new());
+                    let (error, outdated) = (None, false);
+                    let fence =
+                        Fenced { tickets, target, action, error, client, incarnation, outdated };
+                    self.in_flight.push(InFlight::Fence(fence));
+                }
+                Effect::Note(Note::Begun { .. }) => {
+                    self.checker.planned(self.offered.as_ref().unwrap());
+                }
+                _ if self.is_joining => {}
+                effect => self.write(member, effect),
+            }
+        }
+    }
+
+    fn write(&mut self, member: NodeId, effect: Effect) {
+        let doc = Arc::make_mut(&mut self.cib);
+        let before = Version::of(doc);
+        match effect {
+            Effect::Cib(updates) => return cib::record(doc, &updates),
+            Effect::Attributes(updates) => {
+                for update in updates {
+                    let value = update.change.result(None).flatten();
+                    cib::set_attribute(doc, &update.node, &update.name, value);
+                }
+            }
+            Effect::ClearAttributes { node, prefix } => {
+                cib::clear_attributes(doc, &node, &format!("starts-with(@name, '{prefix}')"));
+            }
+            Effect::Leave => {
+                let node = cib::identity(doc, &self.names[&member]);
+                cib::record(doc, &[Update::Presence(node, Presence::Lost { known_down: true })]);
+            }
+            _ => return,
+        }
+        let change = CibChange { attributes: Version::of(doc) != before, ..CibChange::default() };
+        self.inputs.push_back((DC, Input::CibChanged(change)));
+    }
+
+    fn order(&mut self, member: NodeId, remote: Option<String>, order: Order) {
+        match order {
+            Order::Execute(operation) => {
+                let node = remote.as_ref().unwrap_or(&self.names[&member]);
+                if !self.is_joining {
+                    self.checker.begins(Step::of(&operation, node), &self.active);
+                }
+                self.in_flight.push(InFlight::Operation { member, remote, operation });
+            }
+            Order::Cancel { resource, action, interval_ms, tag } => {
+                let operation = Some(operation(&resource, &action, interval_ms));
+                let input = match remote {
+                    None => Input::Cancelled { operation, tag },
+                    Some(node) => Input::RemoteCancelled { node, operation, tag },
+                };
+                self.inputs.push_back((member, input));
+            }
+            _ => {}
+        }
+    }
+
+    fn end(&mut self, at: usize) {
+        self.now = self.now + Duration::from_millis(200);
+        // An executor runs the operations of a resource one after the other.
+        let lane = |what: &InFlight| match what {
+            InFlight::Operation { member, remote, operation } => {
+                Some((*member, remote.clone(), operation.resource.clone()))
+            }
+            _ => None,
+        };
+        let wanted = lane(&self.in_flight[at]);
+        let first = self.in_flight.iter().position(|what| wanted.is_some() && lane(what) == wanted);
+        match self.in_flight.remove(first.unwrap_or(at)) {
+            InFlight::Plan(plan, transition) => {
+                self.offered = Some(transition.clone());
+                let input = Input::Planned { plan, result: Ok(transition), input: None };
+                self.inputs.push_back((DC, input));
+            }
+            InFlight::Fence(fence) => {
+                self.checker.ends(&Step::fence(&fence.target, &fence.action));
+                if fence.action != "on" {
+                    self.power_off(&fence.target);
+                }
+                self.tell_all(&Input::Fenced(fence));
+            }
+            InFlight::Operation { member, remote, operation } => {
+                let node = remote.clone().unwrap_or_else(|| self.names[&member].clone());
+                if !self.is_joining {
+                    self.checker.ends(&Step::of(&operation, &node));
+                }
+                let outcome = Outcome::done(self.act(&operation, node));
+                self.calls += 1;
+                let (call, started, ran) = (self.calls, self.now, Duration::ZERO);
+                let report = Report { operation, call, outcome, started, ran, queued: ran };
+                let input = match remote {
+                    None => Input::Report(report),
+                    Some(node) => Input::RemoteReport { node, report },
+                };
+                self.inputs.push_back((member, input));
+            }
+        }
+    }
+
+    /// Ends everything on a node, and on its guests.
+    fn power_off(&mut self, node: &str) {
+        let ended: Vec<_> = self.active.extract_if(.., |(_, on), _| on == node).collect();
+        ended.iter().for_each(|((resource, _), _)| self.machine_ended(resource));
+    }
+
+    fn machine_ended(&mut self, resource: &str) {
+        let guest = self.guests.iter().find(|(_, machine)| machine == resource);
+        guest.cloned().iter().for_each(|(guest, _)| self.power_off(guest));
+    }
+
+    /// What an agent does; returns its exit status.
+    fn act(&mut self, operation: &Operation, node: String) -> i32 {
+        let param = |name: &str| operation.params.iter().find(|p| p.0 == name).map(|p| &*p.1);
+        let place = (operation.resource.clone(), node);
+        match operation.action.as_str() {
+            "start" | "demote" => _ = self.active.insert(place, false),
+            "promote" => _ = self.active.insert(place, true),
+            "migrate_to" | "migrate_from" => {
+                let on = |name: &str| (place.0.clone(), param(name).unwrap().to_owned());
+                self.active.remove(&on("CRM_meta_migrate_source"));
+                self.active.insert(on("CRM_meta_migrate_target"), false);
+            }
+            "stop" => {
+                if self.active.remove(&place).is_some() {
+                    self.machine_ended(&place.0);
+                }
+            }
+            "monitor" if operation.interval_ms > 0 => {
+                let expected =
+                    param("CRM_meta_op_target_rc").map_or(code::OK, |rc| rc.parse().unwrap());
+                if expected == code::PROMOTED && self.active.get(&place) == Some(&false) {
+                    self.checker.fail(format!("{place:?} is monitored as promoted, and is not"));
+                }
+                return expected;
+            }
+            "monitor" => {
+                return match self.active.get(&place) {
+                    None => code::NOT_RUNNING,
+                    Some(false) => code::OK,
+                    Some(true) => code::PROMOTED,
+                };
+            }
+            _ => {}
+        }
+        code::OK
+    }
+}
+
+fn operation(resource: &str, action: &str, interval_ms: u64) -> Operation {
+    Operation {
+        resource: resource.to_owned(),
+        action: action.to_owned(),
+        interval_ms,
+        timeout_ms: 0,
+        start_delay_ms: 0,
+        agent: Agent { class: String::new(), provider: None, name: String::new() },
+        params: Vec::new(),
+        tag: "0:0:0:joining".to_owned(),
+    }
+}
+
+fn highest(doc: &Doc, attribute: &str) -> u64 {
+    let values = doc.root().descendants().filter_map(|op| op.attr(attribute)?.parse().ok());
+    values.max().unwrap_or(0)
+}
+
+/// A time after all operations in the history, in seconds since the epoch.
+fn latest_change(doc: &Doc) -> u64 {
+    highest(doc, "last-rc-change").max(NOW.unsigned_abs()) + 1
+}
+
+fn latest_call(doc: &Doc) -> u32 {
+    u32::try_from(highest(doc, "call-id")).unwrap()
+}

@@ -1,0 +1,139 @@
+//! Replanning preserves the plan.
+//!
+//! Each CIB is handed to real controllers, with agents and fence devices that always succeed. It is run once
+//! undisturbed, and then with transitions aborted at random points while operations are in flight. `checks.rs` has
+//! what must hold.
+//!
+//! `SEEDS=FROM..TO` selects other generated clusters, and `RUNS=COUNT` more disturbed runs.
+//! `ONLY=NAME` runs one case, prints its events, and
+//! leaves its last CIB in `target/tmp/replanning.xml`.
+
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "cases are files")]
+
+mod checks;
+mod cib;
+mod cluster;
+mod generate;
+#[path = "../support/small.rs"]
+mod small;
+
+use std::path::{Path, PathBuf};
+
+use cib_xml::Doc;
+
+use self::cib::Active;
+use self::cluster::Run;
+
+/// The number of disturbed runs of each CIB.
+fn runs() -> u64 {
+    std::env::var("RUNS").map_or(2, |runs| runs.parse().expect("RUNS is a number"))
+}
+
+/// Conformance cases that are left out, each with the reason.
+const EXCEPTIONS: [(&str, &str); 7] = [
+    (
+        "colo_promoted_w_native",
+        "a history has only a monitor, so its cancellation erases the state",
+    ),
+    ("colo_unpromoted_w_native", "the same"),
+    ("force-anon-clone-max", "instances that are forced to be anonymous change their names"),
+    ("load-stopped-loop", "open: a clone instance stops while a dependent's stop is pending"),
+    ("on_fail_demote4", "two unrelated stops are only ordered through a fence that has ended"),
+    ("params-6", "a dependent's restart is dropped once the start that implies it has begun"),
+    ("quorum-2", "a frozen partition does not start a resource that it has stopped for a move"),
+];
+
+fn is_selected(name: &str) -> bool {
+    std::env::var("ONLY").ok().is_none_or(|only| only == name)
+}
+
+/// Runs a CIB in which `active` runs. Returns the undisturbed run, and adds what is wrong to `faults`.
+fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Run {
+    let calm = cluster::run(cib, active, None);
+    let mut found: Vec<String> = calm.faults.iter().map(|f| format!("undisturbed: {f}")).collect();
+    let mut shown = calm.log.clone();
+    for seed in 1..=runs() {
+        if !found.is_empty() || calm.steps.is_empty() {
+            break;
+        }
+        let run = cluster::run(cib, active, Some(seed));
+        let all = run.faults.iter().cloned().chain(checks::same_outcome(&calm, &run));
+        found.extend(all.map(|fault| format!("run {seed}: {fault}")));
+        shown.extend(run.log.iter().filter(|_| !found.is_empty()).cloned());
+    }
+    if std::env::var_os("ONLY").is_some() {
+        println!("== {name}\n{}", shown.join("\n"));
+        let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replanning.xml");
+        std::fs::write(file, cib.root().to_xml(cib_xml::Style::Pretty)).unwrap();
+    }
+    faults
+        .extend(found.first().map(|fault| format!("{name}: {fault}")).inspect(|f| println!("{f}")));
+    calm
+}
+
+fn check_all(cases: impl Iterator<Item = (String, Doc)>, at_least: usize) {
+    let (mut faults, mut count) = (Vec::new(), 0);
+    for (name, doc) in cases.inspect(|_| count += 1).filter(|(name, _)| is_selected(name)) {
+        let doc = cib::prepared(&doc);
+        check(&name, &doc, &cib::active(&doc), &mut faults);
+    }
+    assert!(count >= at_least, "only {count} cases");
+    assert!(faults.is_empty(), "{} of {count} cases fail", faults.len());
+}
+
+/// The files below a directory, each with its name and contents.
+fn files(directory: &Path) -> Vec<(String, String)> {
+    let mut paths: Vec<PathBuf> =
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    let read = |path: &PathBuf| match path.is_dir() {
+        true => files(path),
+        false => {
+            let name = path.file_stem().unwrap().to_string_lossy().into_owned();
+            vec![(name, std::fs::read_to_string(path).unwrap())]
+        }
+    };
+    paths.iter().flat_map(read).collect()
+}
+
+#[test]
+fn rule_files() {
+    let rules = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules"));
+    let parse = |(name, text): (String, String)| {
+        let input = text.lines().take_while(|line| *line != "----");
+        let input = input.filter(|line| !line.starts_with('#') && !line.starts_with("expect "));
+        (name, small::cib(&input.collect::<Vec<_>>().join("\n")))
+    };
+    check_all(rules.into_iter().map(parse), 250);
+}
+
+#[test]
+#[ignore = "needs the conformance suites"]
+fn conformance_cases() {
+    let suite = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance");
+    let mut cases = files(&suite.join("scheduler/xml"));
+    for (skipped, reason) in EXCEPTIONS {
+        println!("skipped {skipped}: {reason}");
+        cases.retain(|(name, _)| name != skipped);
+    }
+    let cases = cases.into_iter();
+    check_all(cases.map(|(name, xml)| (name, Doc::parse(&xml).unwrap())), 600);
+}
+
+#[test]
+fn generated_clusters() {
+    let range = std::env::var("SEEDS").unwrap_or_else(|_| "0..60".to_owned());
+    let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
+    let mut faults = Vec::new();
+    for seed in from.parse::<u64>().unwrap()..to.parse().unwrap() {
+        if is_selected(&seed.to_string()) {
+            generate::live(seed, |name, cib, active| {
+                let known = faults.len();
+                let run = check(name, cib, active, &mut faults);
+                Some(run).filter(|_| faults.len() == known)
+            })
+            .unwrap_or_else(|fault| faults.push(fault));
+        }
+    }
+    assert!(faults.is_empty(), "{} clusters fail:\n{}", faults.len(), faults.join("\n"));
+}
