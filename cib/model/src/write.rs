@@ -131,6 +131,13 @@ pub enum Update {
         /// Whether it is a capacity of the node.
         utilization: bool,
     },
+    /// Why the DC's transitions do not complete.
+    Blocked {
+        /// The DC's name.
+        dc: String,
+        /// `None` if they do.
+        reason: Option<String>,
+    },
     /// A node is in standby, or no longer.
     Standby {
         /// The node.
@@ -234,6 +241,15 @@ pub(crate) const BOOTSTRAP_OPTIONS: [&str; 4] =
 /// The id of the block that they are in.
 pub(crate) const BOOTSTRAP_SET: &str = "cib-bootstrap-options";
 
+/// The element in the status for [`Update::Blocked`].
+const BLOCKED: &str = "blocked_transition";
+
+/// The reason of [`Update::Blocked`] in a `<cib>` element, if this DC has written it.
+pub fn blocked<'a>(cib: cib_xml::Node<'a>, dc: &str) -> Option<&'a str> {
+    let element = cib.child("status")?.child(BLOCKED)?;
+    element.attr("reason").filter(|_| element.attr("dc") == Some(dc))
+}
+
 impl Update {
     /// Whether it concerns the status rather than the configuration or the partition.
     pub fn is_status(&self) -> bool {
@@ -302,6 +318,14 @@ impl Update {
             Update::Attribute { node, set, name, value, utilization } => {
                 let block = if *utilization { "utilization" } else { "instance_attributes" };
                 vec![attribute(node, (block, set.as_deref()), name, value.as_deref())]
+            }
+            Update::Blocked { reason: None, .. } => {
+                vec![Edit::Delete { xpath: format!("/cib/status/{BLOCKED}") }]
+            }
+            Update::Blocked { dc, reason: Some(reason) } => {
+                let mut doc = Doc::new(BLOCKED);
+                set(&mut doc, None, &[("id", BLOCKED), ("dc", dc), ("reason", reason)]);
+                vec![status(doc)]
             }
             Update::Standby { node, standby } => standby_edits(node, &[], *standby),
             Update::RemoteStandby(name, standby) => {

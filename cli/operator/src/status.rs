@@ -12,7 +12,7 @@ use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
 use serde::{Deserialize, Serialize};
 
-use self::attention::{attention, dumping, problems, waiting};
+use self::attention::{attention, blocked, dumping, problems, waiting};
 use crate::absence::{self, Away};
 use crate::{Cluster, model_of, settings, time};
 
@@ -166,6 +166,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
     let away = absence::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
+    let blocked = blocked(&cib, &info);
     let view = view_of(cib);
     let ring = match cluster.ask_if_allowed(Request::Membership)? {
         Some(Response::Membership(ring)) => Some(ring),
@@ -184,6 +185,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         // What its members know of each other is nowhere else.
         shown.attention = problems(&view);
     }
+    shown.attention.extend(blocked);
     shown.attention.extend(waiting);
     shown.attention.extend(unreadable(&view, Date::now().time()));
     shown.attention.extend(ring.as_deref().into_iter().flat_map(failed_links));

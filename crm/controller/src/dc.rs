@@ -3,6 +3,7 @@
 //! It is a machine of its own. It gets [`Input`]s together with what its member knows about the
 //! cluster, which it only reads, and returns effects.
 
+mod blocked;
 mod connections;
 mod fencing;
 mod notifications;
@@ -121,6 +122,10 @@ pub(crate) struct Dc {
     leaving: BTreeSet<NodeId>,
     /// What the members were told in this view about nodes that cannot leave.
     detained: BTreeMap<NodeId, String>,
+    /// Why transitions do not complete, as the CIB has it.
+    blocked: Option<String>,
+    /// Whether that is an action that keeps failing.
+    is_retrying: bool,
     fail_counts: FailCounts,
     pub(crate) effects: VecDeque<Effect>,
 }
@@ -167,6 +172,8 @@ impl Dc {
             failed_plans: 0,
             leaving: BTreeSet::new(),
             detained: BTreeMap::new(),
+            blocked: None,
+            is_retrying: false,
             fail_counts: FailCounts::default(),
             effects: VecDeque::new(),
         }
@@ -399,6 +406,8 @@ impl Dc {
         };
         let down = setup.nodes.keys().filter(down);
         states.extend(down.map(|id| cib::Update::ExpectedDown(id.to_string())));
+        let (dc, reason) = (cluster.local_name().to_owned(), self.blocked.clone());
+        states.push(cib::Update::Blocked { dc, reason });
         self.effects.push_back(Effect::Cib(states));
     }
 
@@ -786,6 +795,9 @@ impl Dc {
         let Some(execution) = self.execution.take() else { return };
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
             self.want("recurring monitors were ended");
+        }
+        if execution.aborted.is_none() {
+            self.note_end(cluster, &execution);
         }
         let stuck = execution.stuck();
         let number = execution.transition.id;

@@ -22,6 +22,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Failures further apart than this do not count as in a row, and are forgotten.
 const IN_A_ROW: Duration = Duration::from_secs(180);
 
+/// From this many failures in a row on, the status names the action.
+const REPORTED_FROM: u32 = 3;
+
 /// Resource, operation, node.
 type Key = (String, String, String);
 
@@ -85,17 +88,21 @@ impl Retries {
 
     /// Whether an action has to wait.
     pub(crate) fn holds(&self, now: Instant, action: &Action) -> bool {
-        let (ActionKind::Resource, Some(resource), Some(node)) =
-            (action.kind, &action.resource, &action.on_node)
-        else {
-            return false;
-        };
-        let once = action.attribute("CRM_meta_interval").is_none_or(|interval| interval == "0");
-        let waits = || {
-            let key = (resource.id.to_string(), action.operation.to_string(), node.to_string());
-            self.failed.get(&key).is_some_and(|f| f.not_before > now)
-        };
-        once && !self.failed.is_empty() && waits()
+        self.failures(action).is_some_and(|f| f.not_before > now)
+    }
+
+    /// How often an action has failed in a row, if that is worth telling an operator.
+    pub(crate) fn keeps_failing(&self, action: &Action) -> Option<u32> {
+        self.failures(action).map(|f| f.count).filter(|count| *count >= REPORTED_FROM)
+    }
+
+    fn failures(&self, action: &Action) -> Option<&Failures> {
+        let once = || action.attribute("CRM_meta_interval").is_none_or(|interval| interval == "0");
+        if action.kind != ActionKind::Resource || self.failed.is_empty() || !once() {
+            return None;
+        }
+        let (resource, node) = (action.resource.as_ref()?, action.on_node.as_ref()?);
+        self.failed.get(&(resource.id.to_string(), action.operation.to_string(), node.to_string()))
     }
 
     /// Whether a failed action may not be retried yet.

@@ -362,6 +362,11 @@ impl Execution {
         stuck.take(SHOWN).collect()
     }
 
+    /// The synapses that have not fired.
+    pub(crate) fn not_started(&self) -> impl Iterator<Item = &Synapse> {
+        self.waiting.iter().map(|ix| &self.transition.synapses[*ix])
+    }
+
     /// The number of actions that never started.
     pub(crate) fn left(&self) -> u32 {
         count(self.waiting.len())
@@ -389,7 +394,7 @@ pub(crate) fn connects(action: &Action) -> bool {
 }
 
 /// An action as it is named in log lines.
-fn words(action: &Action) -> String {
+pub(crate) fn words(action: &Action) -> String {
     match action.on_node.as_deref() {
         Some(node) => format!("{} on {node}", action.key),
         None => action.key.clone(),
@@ -401,11 +406,11 @@ fn count(number: usize) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crm_graph::Outside;
 
-    fn synapse(id: u32, kind: ActionKind, priority: i32, inputs: &[u32]) -> Synapse {
+    pub(crate) fn synapse(id: u32, kind: ActionKind, priority: i32, inputs: &[u32]) -> Synapse {
         let action = Action {
             id,
             kind,

@@ -109,6 +109,14 @@ pub(super) fn attention(
     out
 }
 
+/// Why the DC's transitions do not complete, if they do not.
+pub(super) fn blocked(cib: &Doc, info: &Info) -> Option<String> {
+    let reason = cib_model::write::blocked(cib.root(), info.dc.as_deref()?)?;
+    Some(format!(
+        "The cluster cannot complete its plan: {reason}. See 'systole explain' for these resources."
+    ))
+}
+
 /// Errors in the configuration.
 pub(super) fn problems(view: &Overview) -> Vec<String> {
     view.problems.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| text.clone()).collect()
