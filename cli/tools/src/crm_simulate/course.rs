@@ -39,7 +39,7 @@ pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<Course, ToolError> {
     let wrong = |text| ToolError::new(exit::USAGE, text);
     let given = &args::parse(OPTIONS, events).map_err(wrong)?;
     let out = &mut Out::new("crm_simulate", &[], given).map_err(wrong)?;
-    let flags = PlanFlags { sanitized: true, ..PlanFlags::default() };
+    let flags = PlanFlags { sanitized: true, ..PlanFlags::to_carry_out() };
     let mut session = Session { given, out, quiet: true, flags };
     let mut state = State { doc: cib, add_nodes: false };
     let (cluster, _) = session.take_in(&state)?;
