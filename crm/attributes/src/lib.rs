@@ -251,6 +251,20 @@ impl Attributes {
         self
     }
 
+    /// The values of the local node.
+    pub fn own(&self) -> Vec<Update> {
+        self.values_of(&self.local)
+    }
+
+    /// Takes over what [`Attributes::own`] returned in an earlier daemon, except for values that are already set.
+    pub fn restore(&mut self, own: Vec<Update>) {
+        for update in own {
+            if self.get(&self.local, &update.name).is_none() {
+                self.apply(Instant(0), Update { node: self.local.clone(), ..update });
+            }
+        }
+    }
+
     /// Takes one input; drain [`Attributes::poll_effect`] before the next.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {

@@ -89,7 +89,7 @@ impl Attributes {
         self.effects.push_back(Effect::Broadcast(Message::Own { view: id, values, was_quorate }));
     }
 
-    fn values_of(&self, node: &str) -> Vec<Update> {
+    pub(crate) fn values_of(&self, node: &str) -> Vec<Update> {
         let of = |(name, a): (&String, &Attribute)| {
             Some(Update {
                 dampening: Dampening::Set(a.dampen_ms),

@@ -28,6 +28,7 @@ use crate::disks::{self, Disks};
 use crate::errands::Errands;
 use crate::files::CibFiles;
 use crate::idle::IdleSettings;
+use crate::kept_attributes::AttributeFile;
 use crate::load::LoadMeter;
 use crate::log::Log;
 use crate::plan::{Computed, Failed, Planner};
@@ -140,6 +141,7 @@ struct Daemon {
     environment: Environment,
     idle: IdleSettings,
     started: StartedFiles,
+    attribute_file: AttributeFile,
     archive: Archive,
     agents: Agents,
     remote_nodes: RemoteNodes,
@@ -218,6 +220,9 @@ impl Daemon {
             to_loop.wake_for_disks();
         })?;
         let token = prepared.token();
+        let (attribute_file, attributes) =
+            AttributeFile::open(&options.run_dir, running.follows_crash)
+                .context("cannot identify the boot of this host")?;
         let node = Node::new(crm_node::Setup {
             local: prepared.local,
             nodes: prepared.nodes.clone(),
@@ -240,7 +245,8 @@ impl Daemon {
             watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
                 .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-        });
+        })
+        .with_attributes(attributes);
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);
@@ -272,6 +278,7 @@ impl Daemon {
             environment,
             idle,
             started: started_files,
+            attribute_file,
             archive,
             agents,
             remote_nodes,

@@ -23,6 +23,7 @@ mod host;
 mod idle;
 mod inputs;
 mod ipc;
+mod kept_attributes;
 mod libraries;
 mod load;
 mod lock;

@@ -63,6 +63,8 @@ pub trait Driver {
     /// # Errors
     /// If the record cannot be written or removed.
     fn keep_started(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String>;
+    /// Records the node's transient attributes until the daemon ends in an orderly way, or the host does.
+    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
     /// Kills a resource agent with its whole process group.
@@ -150,6 +152,7 @@ pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
                 driver.log(Level::Error, text);
             }
         }
+        Effect::KeepAttributes(attributes) => driver.keep_attributes(attributes),
         Effect::KillAgent { run } => driver.kill_agent(run),
         Effect::RunRemotely { node, run, operation } => driver.run_remotely(&node, run, operation),
         Effect::KillRemotely { node, run } => driver.kill_remotely(&node, run),

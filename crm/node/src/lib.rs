@@ -357,6 +357,9 @@ pub enum Effect {
         /// What it was started with; `None` once it has stopped.
         with: Option<StartedWith>,
     },
+    /// Record the node's transient attributes for a daemon that follows a crash; see
+    /// [`Node::with_attributes`].
+    KeepAttributes(Vec<crm_attributes::Update>),
     /// Kill the whole process group of a resource agent.
     KillAgent {
         /// The run.

@@ -6,6 +6,7 @@ mod client;
 mod edits;
 mod effects;
 mod ending;
+mod kept;
 mod log;
 mod names;
 mod ping;
@@ -552,7 +553,11 @@ impl Node {
                 self.tell_synced(now);
             }
             Ok(Message::Attributes(message)) => {
+                let is_own = self.concerns_own_attributes(&message);
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
+                if is_own {
+                    self.keep_attributes();
+                }
             }
             Ok(Message::Fencer(message)) => {
                 if let crm_fencer::Message::Begin { target, action, .. } = &message {

@@ -31,6 +31,7 @@ impl Driver for Unable {
     }
     fn persist(&mut self, _: disk::Save, _: Version) {}
     fn set_aside(&mut self, _: Doc, _: String) {}
+    fn keep_attributes(&mut self, _: Vec<crm_attributes::Update>) {}
     fn keep_started(&mut self, _: &str, _: Option<StartedWith>) -> Result<(), String> {
         no()
     }

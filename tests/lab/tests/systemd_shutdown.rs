@@ -135,7 +135,8 @@ fn a_monitor_restores_the_ordering_that_an_upgrade_has_removed() {
     cluster.settle();
     let postinst = include_str!("../../../cli/systole/package/postinst");
     let (from, to) = (postinst.find("    if dpkg --compare"), postinst.find("daemon-reload"));
-    let upgrade = format!("set -- configure 0.1.0-1\n{}daemon-reload", &postinst[from.unwrap()..to.unwrap()]);
+    let upgrade =
+        format!("set -- configure 0.1.0-1\n{}daemon-reload", &postinst[from.unwrap()..to.unwrap()]);
     let is_ordered = || {
         cluster.sh("node2", "systemctl show --property Before web | grep systole.service").is_ok()
     };

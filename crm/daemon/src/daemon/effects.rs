@@ -75,6 +75,10 @@ impl Driver for Daemon {
         self.started.keep(resource, with).map_err(|error| format!("{folder}: {error}"))
     }
 
+    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
+        self.attribute_file.keep(attributes);
+    }
+
     fn run_agent(&mut self, run: crm_executor::RunId, operation: crm_executor::Operation) {
         self.kills.retain(|_, kill| !kill.is_closed());
         let kill = match operation.agent.is_remote_connection() {

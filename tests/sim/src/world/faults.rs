@@ -86,6 +86,7 @@ impl World {
         (host.ring, host.daemon) = (None, None);
         host.unfenced = false;
         host.started.clear();
+        host.attributes.clear();
         host.moved_away.clear();
         host.running.clear();
         host.wake_at = None;

@@ -129,6 +129,8 @@ pub(crate) struct Host {
     pub(crate) unfenced: bool,
     /// The started resources, for the next daemon; lost with the power.
     pub(crate) started: BTreeMap<String, StartedWith>,
+    /// The node's transient attributes, for a daemon that follows a crash.
+    pub(crate) attributes: Vec<crm_attributes::Update>,
     /// The parameter with which each resource was last started here.
     pub(crate) at: BTreeMap<String, String>,
     /// The last recurring operation of each resource.
@@ -164,6 +166,7 @@ impl Host {
             wake_at: None,
             unfenced: false,
             started: BTreeMap::new(),
+            attributes: Vec::new(),
             at: BTreeMap::new(),
             recurring: BTreeMap::new(),
             moved_away: BTreeMap::new(),
@@ -226,7 +229,8 @@ impl Host {
             started: self.started.clone(),
             left_by: None,
             version: "sim".to_owned(),
-        });
+        })
+        .with_attributes(self.attributes.clone());
         self.fed_at = watchdog.map(|_| now);
         self.daemon = Some(Daemon {
             member: None,

@@ -57,6 +57,7 @@ impl Surroundings<'_> {
                 self.world.checker.ended(id, &left);
             }
         }
+        self.world.host(id).attributes.clear();
         let finished = self.world.host(id).disk.finish();
         self.world.checker.require(finished.is_ok(), || {
             format!("invariant 4: what node {id} has written cannot be read: {finished:?}")
@@ -134,6 +135,10 @@ impl Driver for Surroundings<'_> {
             None => _ = host.started.remove(resource),
         }
         Ok(())
+    }
+
+    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
+        self.world.host(self.id).attributes = attributes;
     }
 
     /// When a start can begin: after the secrets that are being written.

@@ -1,0 +1,96 @@
+//! The file in the runtime directory with the node's transient attributes, for the daemon that follows a crash.
+//!
+//! It is readable only by root, and not synced: a power failure ends the attributes too.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use crm_attributes::Update;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::started::start_of_host;
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// Identifies the boot of the host, in case the directory survives a reboot.
+    host: String,
+    attributes: Vec<Update>,
+}
+
+pub(crate) struct AttributeFile {
+    path: PathBuf,
+    kept: Record,
+}
+
+impl AttributeFile {
+    /// Also returns the attributes of the previous daemon, if that has crashed.
+    ///
+    /// # Errors
+    /// If the boot of the host cannot be identified.
+    pub(crate) fn open(directory: &Path, follows_crash: bool) -> io::Result<(Self, Vec<Update>)> {
+        let (path, host) = (directory.join("attributes.json"), start_of_host()?);
+        let read = || -> io::Result<Record> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+        let attributes = match read() {
+            Ok(record) if follows_crash && record.host == host => record.attributes,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                warn!(
+                    "{} is ignored: {error}; agents have to set their attributes again",
+                    path.display()
+                );
+                Vec::new()
+            }
+            _ => Vec::new(),
+        };
+        if attributes.is_empty() {
+            let _ = fs::remove_file(&path);
+        }
+        let kept = Record { host, attributes: attributes.clone() };
+        Ok((AttributeFile { path, kept }, attributes))
+    }
+
+    /// Replaces the file. If that fails it is removed: outdated values are worse than none.
+    pub(crate) fn keep(&mut self, attributes: Vec<Update>) {
+        if attributes == self.kept.attributes {
+            return;
+        }
+        self.kept.attributes = attributes;
+        if let Err(error) = self.write()
+            && fs::remove_file(&self.path).is_ok()
+        {
+            let path = self.path.display();
+            warn!(
+                "{path} cannot be written: {error}; a crash of the daemon would lose the node's attributes"
+            );
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let new = self.path.with_extension("new");
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        options.open(&new)?.write_all(&serde_json::to_vec(&self.kept)?)?;
+        fs::rename(&new, &self.path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attributes_are_restored_only_after_a_crash() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = |follows_crash| AttributeFile::open(directory.path(), follows_crash).unwrap();
+        let attributes = vec![Update::set("n1", "pingd", "100")];
+        open(false).0.keep(attributes.clone());
+        assert_eq!(open(true).1, attributes);
+        assert_eq!(open(true).1, attributes, "after a second crash as well");
+        assert_eq!(open(false).1, []);
+        assert_eq!(open(true).1, [], "the orderly restart has dropped them");
+        fs::write(directory.path().join("attributes.json"), "{").unwrap();
+        assert_eq!(open(true).1, []);
+    }
+}
