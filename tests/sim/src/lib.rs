@@ -18,6 +18,9 @@
 //!    nothing is left to do;
 //! 6. the same CIB gives the same plan;
 //! 7. a node that was only out of reach is not fenced before it has had time to return.
+//!
+//! It also checks invariant 9: no agent begins while one that a mandatory order puts before it is running. Most seeds
+//! draw further orders, and the order of the resources in the CIB.
 
 #![forbid(unsafe_code)]
 

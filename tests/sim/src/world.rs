@@ -16,6 +16,7 @@ mod groups;
 mod host;
 mod logs;
 mod luck;
+mod orders;
 mod recorder;
 mod recovery;
 mod releases;

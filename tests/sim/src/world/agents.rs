@@ -10,6 +10,7 @@ use membership_base::NodeId;
 
 use super::far::{FAR, FAR_ID};
 use super::host::Host;
+use super::orders::{self, Call};
 use super::resources::{self, CLONED, MACHINE, PROMOTED, has_parameter};
 use super::{What, World, ms, operator};
 
@@ -193,8 +194,9 @@ impl World {
             Some((host.id, host.running.values().find(waits)?.clone()))
         });
         if let Some((host, run)) = other {
+            let kind = if new.resource == run.resource { "lanes" } else { "invariant 9" };
             let text = format!(
-                "lanes: {} of {} begins on node {id} during {} of {} on node {host}",
+                "{kind}: {} of {} begins on node {id} during {} of {} on node {host}",
                 new.action, new.resource, run.action, run.resource
             );
             self.checker.require(false, || text);
@@ -206,14 +208,9 @@ impl World {
     /// both nodes at the same time, and instances of a clone are independent except for promotions.
     fn waits_for(&self, id: NodeId, new: &Run, other: &Run, host: NodeId) -> bool {
         let both_stop = new.action == "stop" && other.action == "stop";
-        // The remains of a migration can be stopped at any time.
-        let real_stop = other.action == "stop" && self.checker.is_active(&other.resource, host);
-        let ordered = resources::starts_after(&new.resource, &other.resource, id == host);
-        if new.action == "start" && ordered {
-            return other.action == "start" || real_stop;
-        }
         if new.resource != other.resource {
-            return false;
+            let (new, other) = (self.call(new, id), self.call(other, host));
+            return orders::forbids(self.workload, new, other, id == host);
         }
         if new.is_once() {
             return !both_stop;
@@ -225,6 +222,11 @@ impl World {
             _ => false,
         };
         id == host || (new.action == "promote" && other_promotes)
+    }
+
+    fn call<'a>(&self, run: &'a Run, host: NodeId) -> Call<'a> {
+        let is_active = self.checker.is_active(&run.resource, host);
+        Call { resource: &run.resource, action: &run.action, is_active }
     }
 
     /// An agent that is killed after its timeout takes some time to end, and may complete its

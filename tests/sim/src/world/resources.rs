@@ -10,6 +10,7 @@ use membership_base::{NodeId, Rng};
 use super::dumps::LISTENER;
 use super::far::FAR;
 use super::fencing::FABRIC;
+use super::orders;
 
 /// Resources that run once. `db` is migrated live; `web` is started after it; `shop` is a group
 /// with an address that must be on the same node; `temp` is created and deleted; `vm` is the virtual
@@ -57,6 +58,8 @@ pub(super) struct Workload {
     live: bool,
     /// Its machine is the container of a bundle.
     bundle: bool,
+    /// The seed of further orders, and of the order of elements.
+    drawn: Option<u64>,
 }
 
 impl Workload {
@@ -87,6 +90,8 @@ impl Workload {
             guest,
             live: far && seed.is_multiple_of(4),
             bundle,
+            // The other seeds keep the plain configuration.
+            drawn: (seed > PLAYED && matches!(seed % 5, 0 | 2 | 3)).then_some(seed),
         }
     }
 
@@ -109,10 +114,16 @@ impl Workload {
             guest,
             live: false,
             bundle: has("bundle"),
+            drawn: None,
         }
     }
 
-    fn has(self, id: &str) -> bool {
+    /// The seed of what is drawn at random in the configuration.
+    pub(super) fn drawn_from(self) -> Option<u64> {
+        self.drawn
+    }
+
+    pub(super) fn has(self, id: &str) -> bool {
         match id.split(['-', ':']).next() {
             Some("shop") => self.shop,
             Some("net" | "mnt") => self.net,
@@ -199,26 +210,6 @@ pub(super) const OPERATED: [(&str, &str); 7] = [
     ("clone", "pg-clone"),
     ("primitive", MACHINE),
 ];
-
-/// Orders: `then` is not started during a change of `first`.
-const ORDERS: [Order; 4] = [
-    Order { first: "db", then: "web", per_node: false },
-    Order { first: "shop-fs", then: "shop-app", per_node: false },
-    Order { first: "shop-app", then: "shop-vip", per_node: false },
-    Order { first: "net", then: "mnt", per_node: true },
-];
-
-struct Order {
-    first: &'static str,
-    then: &'static str,
-    per_node: bool,
-}
-
-/// Whether a start of `then` must wait for `first`, on the same node or on any.
-pub(super) fn starts_after(then: &str, first: &str, same_node: bool) -> bool {
-    let waits = |o: &Order| o.first == first && o.then == then && (same_node || !o.per_node);
-    ORDERS.iter().any(waits)
-}
 
 /// What a resource is called here: without the number of the instance, unless its clone tells them
 /// apart.
@@ -349,33 +340,38 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
     let mut hosts = names.values().cloned().collect::<Vec<_>>().join(" ");
     let nodes: String =
         names.iter().map(|(id, name)| format!("<node id=\"{id}\" uname=\"{name}\"/>")).collect();
-    let mut resources = primitive("vip", &[])
-        + &primitive("temp", &[])
-        + &primitive("db", &[("allow-migrate", "true")])
-        + &primitive("web", &[]);
+    let mut elements = vec![
+        primitive("vip", &[]),
+        primitive("temp", &[]),
+        primitive("db", &[("allow-migrate", "true")]),
+        primitive("web", &[]),
+    ];
     let mut constraints = "<rsc_order id=\"db-web\" first=\"db\" then=\"web\"/>".to_owned();
     if workload.shop {
         let members = primitive("shop-fs", &[]) + &primitive("shop-app", &[]);
-        resources += &format!("<group id=\"shop\">{members}</group>");
-        resources += &primitive("shop-vip", &[]);
+        elements.push(format!("<group id=\"shop\">{members}</group>"));
+        elements.push(primitive("shop-vip", &[]));
         constraints += "<rsc_order id=\"shop-address\" first=\"shop\" then=\"shop-vip\"/>\
             <rsc_colocation id=\"address-shop\" rsc=\"shop-vip\" with-rsc=\"shop\" \
             score=\"INFINITY\"/>";
     }
     if workload.net {
-        resources += &clone("net", &[("interleave", "true")]);
-        resources += &clone("mnt", &[("interleave", "true")]);
+        elements.push(clone("net", &[("interleave", "true")]));
+        elements.push(clone("mnt", &[("interleave", "true")]));
         constraints += "<rsc_order id=\"net-mnt\" first=\"net-clone\" then=\"mnt-clone\"/>\
             <rsc_colocation id=\"mnt-with-net\" rsc=\"mnt-clone\" with-rsc=\"net-clone\" \
             score=\"INFINITY\"/>";
     }
     if workload.pg {
-        resources += &clone("pg", &[("promotable", "true"), ("notify", "true")]);
+        elements.push(clone("pg", &[("promotable", "true"), ("notify", "true")]));
     }
     if workload.lb {
         let several = [("globally-unique", "true"), ("clone-max", "3"), ("clone-node-max", "2")];
-        resources += &clone("lb", &several);
+        elements.push(clone("lb", &several));
     }
+    orders::shuffle(workload, &mut elements);
+    let mut resources = elements.concat();
+    constraints += &orders::constraints(workload);
     if workload.pg && workload.far {
         // The remote node is preferred, so the promoted role moves whenever that is lost or back.
         constraints += &format!(
