@@ -91,6 +91,7 @@ pub fn fence_list(data: &[u8]) {
             Effect::PoweredOff { .. }
             | Effect::Log(_)
             | Effect::Readiness(_)
+            | Effect::LockedOut { .. }
             | Effect::EndRun { .. } => {}
             Effect::Ended { .. } => return,
         }
