@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, ensure};
 
 use crate::operate::Cluster;
-use crate::{Bmc, CLIENT, Lab, LabBuilder, commands};
+use crate::{Bmc, CLIENT, Lab, LabBuilder, commands, section, without_packages};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The agent checks all locations a few times before it allows a promotion.
@@ -21,42 +21,9 @@ const DATA: &str = "/var/lib/postgresql/data";
 /// The page of the manual whose commands are run here.
 const PAGE: &str = include_str!("../../../manual/src/postgresql.md");
 
-/// Creates a database on the first host, with a table and access for clients.
-fn initialise(cluster: &Cluster) -> anyhow::Result<()> {
-    let node = &cluster.nodes()[0];
-    let (prepare, create) = (commands(PAGE, 0), commands(PAGE, 1));
-    // The package is installed on this machine, and the host has no systemd.
-    let is_done = |line: &str| line.starts_with("apt ") || line.starts_with("systemctl ");
-    let prepare: Vec<&str> = prepare.lines().filter(|line| !is_done(line)).collect();
-    let prepare = prepare.join("\n");
-    let script = format!(
-        "set -e; chown postgres: {HOME}; cd {HOME}
-{prepare}
-{create}
-        echo 'wal_retrieve_retry_interval = 500ms' >>{DATA}/postgresql.conf
-        echo 'host all all 10.77.0.0/24 trust' >>{DATA}/pg_hba.conf
-        install -d -o postgres /run/pgsql
-        su postgres -c \"{PROGRAMS}/pg_ctl -D {DATA} -l {HOME}/log -w start\"
-        {PROGRAMS}/psql -h /run/pgsql -U postgres -qc 'create table done (number int)'
-        su postgres -c '{PROGRAMS}/pg_ctl -D {DATA} -w -m fast stop'"
-    );
-    cluster.sh(node, &script)?;
-    // The others start with copies of the folder, which is complete after a shutdown.
-    let from = cluster.disk(node, Path::new(HOME))?;
-    for node in &cluster.nodes()[1..] {
-        let to = cluster.disk(node, Path::new(HOME))?;
-        let copied = std::process::Command::new("cp").arg("-aT").arg(&from).arg(&to).status();
-        ensure!(copied?.success(), "cannot copy {}", from.display());
-    }
-    Ok(())
-}
-
-/// The database as a promotable clone, and the address on the promoted one.
-fn configure(cluster: &Cluster) -> anyhow::Result<()> {
-    // A standby that tries for long to reach a primary without power returns late.
-    let create = commands(PAGE, 2)
-        .replace("rep_mode=sync", "rep_mode=sync primary_conninfo_opt=connect_timeout=1");
-    cluster.sh(&cluster.nodes()[0], &format!("set -e; {create}")).map(drop)
+/// A block of commands of the page.
+fn block(heading: &str, number: usize) -> String {
+    without_packages(&commands(section(PAGE, heading), number))
 }
 
 /// Milliseconds since the epoch.
@@ -98,6 +65,44 @@ pub struct Failover {
 }
 
 impl Postgresql {
+    /// Creates a database on the first host, with a table and access for clients.
+    pub fn initialise(cluster: &Cluster) -> anyhow::Result<()> {
+        let node = &cluster.nodes()[0];
+        let (prepare, create) =
+            (block("1. Prepare each node", 0), block("2. Create the database", 0));
+        let script = format!(
+            "set -e; chown postgres: {HOME}; cd {HOME}
+{prepare}
+{create}
+        echo 'wal_retrieve_retry_interval = 500ms' >>{DATA}/postgresql.conf
+        echo 'host all all 10.77.0.0/24 trust' >>{DATA}/pg_hba.conf
+        install -d -o postgres /run/pgsql
+        su postgres -c \"{PROGRAMS}/pg_ctl -D {DATA} -l {HOME}/log -w start\"
+        {PROGRAMS}/psql -h /run/pgsql -U postgres -qc 'create table done (number int)'
+        su postgres -c '{PROGRAMS}/pg_ctl -D {DATA} -w -m fast stop'"
+        );
+        cluster.sh(node, &script)?;
+        // The others start with copies of the folder, which is complete after a shutdown.
+        let from = cluster.disk(node, Path::new(HOME))?;
+        for node in &cluster.nodes()[1..] {
+            let to = cluster.disk(node, Path::new(HOME))?;
+            let copied = std::process::Command::new("cp").arg("-aT").arg(&from).arg(&to).status();
+            ensure!(copied?.success(), "cannot copy {}", from.display());
+        }
+        Ok(())
+    }
+
+    /// Configures the database as a promotable clone, and the address on the promoted instance. `create` is
+    /// the command for the primitive, if it is not the one with the agent `pgsql`.
+    pub fn configure(cluster: &Cluster, create: Option<String>) -> anyhow::Result<()> {
+        const DEFINE: &str = "3. Define the resource";
+        // A standby that tries for long to reach a primary without power returns late.
+        let impatient = "rep_mode=sync primary_conninfo_opt=connect_timeout=1";
+        let create = create.unwrap_or_else(|| block(DEFINE, 1).replace("rep_mode=sync", impatient));
+        let (begin, end) = (block(DEFINE, 0), block("4. Add the address and start", 0));
+        cluster.sh(&cluster.nodes()[0], &format!("set -e\n{begin}{create}{end}")).map(drop)
+    }
+
     /// Creates the cluster and the database, and starts the client's inserts.
     pub fn start() -> anyhow::Result<Self> {
         let boot = "await-recovery; exec systole daemon";
@@ -110,9 +115,9 @@ impl Postgresql {
         let lab =
             lab.persistent(HOME).env("HA_LOGFILE", "/var/log/pacemaker/agents.log").build()?;
         let cluster = Cluster::start_lab(lab);
-        initialise(&cluster)?;
+        Self::initialise(&cluster)?;
         cluster.make_fence_devices();
-        configure(&cluster)?;
+        Self::configure(&cluster, None)?;
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("acknowledged");
         let database = Self { cluster, file, _folder: folder };
@@ -141,7 +146,7 @@ impl Postgresql {
 
     /// A node's status according to the agent on the primary: `PRI`, `HS:sync`, `HS:async`...
     fn status_of(&self, node: &str) -> String {
-        let query = commands(PAGE, 3).replace("node1", node);
+        let query = block("5. Check", 0).replace("node1", node);
         let seen_from = &self.cluster.nodes()[0];
         self.cluster.sh(seen_from, &query).unwrap_or_default().trim().to_owned()
     }
@@ -181,7 +186,7 @@ impl Postgresql {
             let status = self.cluster.ok(node, "status");
             status.is_ok_and(|status| status.contains("My data may be inconsistent"))
         });
-        self.cluster.follow(node, &commands(PAGE, 4).replace("node1", node));
+        self.cluster.follow(node, &block("Bring the old primary back", 0).replace("node1", node));
         self.cluster
             .wait_for(PATIENCE, "it is a standby", || self.status_of(node).starts_with("HS:"));
     }
