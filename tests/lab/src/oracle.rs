@@ -82,9 +82,11 @@ impl Recorded {
         self.fenced();
         let transcript = tests_oracle::play(scenario, self);
         NODES.iter().for_each(|node| self.remove_files(node, ".fault."));
+        // Without its `on-fail=block`, a failed stop would have the node fenced.
+        self.must("crm_resource --cleanup");
+        self.wait_idle();
         self.perform(&Action::Delete(scenario.traces()));
         self.wait_idle();
-        // Blocked resources stay until their history is gone.
         self.must("crm_resource --refresh");
         self.join_all();
         transcript
