@@ -9,8 +9,9 @@ use cib_xml::Doc;
 use cli_operator::change::with_file;
 use cli_operator::edit::{delete, difference, refusal};
 use cli_operator::resource::placement::end_of;
-use cli_operator::{agent_state, disruption, text};
+use cli_operator::{disruption, text};
 
+use crate::agent_state::AgentState;
 use crate::cib::{parse, read};
 use crate::outcome::{DECLINED, OUTSTANDING};
 use crate::preview::{Outcome, Preview};
@@ -27,22 +28,6 @@ pub(crate) struct Args {
     asking: Asking,
     #[command(flatten)]
     agent_state: AgentState,
-}
-
-/// What happens to the state that resource agents keep in the configuration.
-#[derive(clap::Args)]
-pub(crate) struct AgentState {
-    /// Also change what resource agents have written, such as which replica has the latest data. Old
-    /// values can get a stale replica promoted
-    #[arg(long)]
-    reset_agent_state: bool,
-}
-
-impl AgentState {
-    /// Takes changes of that state out of `after`, unless they are wanted. Returns them, a line each.
-    pub(crate) fn keep(&self, before: &Doc, after: &mut Doc) -> Vec<String> {
-        if self.reset_agent_state { Vec::new() } else { agent_state::keep(before, after) }
-    }
 }
 
 /// Whether to ask for confirmation before the configuration changes.

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use cli_operator::change;
 use serde_json::{Value, json};
 
-use crate::apply::AgentState;
+use crate::agent_state::AgentState;
 use crate::editor::Draft;
 use crate::print_json;
 use crate::session::Session;

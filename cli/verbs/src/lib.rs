@@ -35,6 +35,7 @@ macro_rules! tell {
 }
 
 mod acl;
+mod agent_state;
 mod agents;
 mod apply;
 mod audit;

@@ -4,7 +4,8 @@ use anyhow::{Context, bail};
 use cli_operator::undo::undone;
 use crm_history::Entry;
 
-use crate::apply::{AgentState, Asking, restore};
+use crate::agent_state::AgentState;
+use crate::apply::{Asking, restore};
 use crate::history::record::Record;
 use crate::session::Session;
 

@@ -262,9 +262,9 @@ impl Node {
     /// Whether the cluster could be waiting for a fence of this node, which may no longer be configured.
     fn may_need_fencing(&self, node: &str) -> bool {
         let root = self.cib().root();
-        let sections = cib_model::section(root, "nodes").into_iter().chain(root.child("status"));
         self.knows(node)
-            || sections.flat_map(|s| s.children()).any(|known| known.attr("uname") == Some(node))
+            || cib_model::node_names(root).any(|(_, name)| name == node)
+            || cib_model::RecordedNode::all(root).any(|n| n.is_remote() && n.id() == Some(node))
             || self.fencer.history().any(|record| record.target == node)
     }
 
