@@ -183,7 +183,9 @@ impl Configuration {
         let resources: String = self.members(None).map(|r| self.element(r)).collect();
         let (mut constraints, mut nodes) = (self.constraints.clone(), String::new());
         for (node, score) in NODES.into_iter().zip([30, 20, 10]) {
-            let free = |r: &&Resource| r.element != "clone" && !self.placed.contains(&r.name);
+            // Otherwise the placement of unique instances would depend on that of the fence devices.
+            let is_unique = |r: &Resource| r.element != "clone" || r.content.contains("-unique'");
+            let free = |r: &&Resource| is_unique(r) && !self.placed.contains(&r.name);
             for id in self.members(None).filter(free).map(|resource| self.id(&resource.name)) {
                 let _ = write!(
                     constraints,
