@@ -371,11 +371,7 @@ impl Cluster {
                 self.active.remove(&on("CRM_meta_migrate_source"));
                 self.active.insert(on("CRM_meta_migrate_target"), false);
             }
-            "stop" => {
-                if self.active.remove(&place).is_some() {
-                    self.machine_ended(&place.0);
-                }
-            }
+            "stop" if self.active.remove(&place).is_some() => self.machine_ended(&place.0),
             "monitor" if operation.interval_ms > 0 => {
                 let expected =
                     param("CRM_meta_op_target_rc").map_or(code::OK, |rc| rc.parse().unwrap());

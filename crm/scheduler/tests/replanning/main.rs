@@ -8,7 +8,12 @@
 //! `ONLY=NAME` runs one case, prints its events, and
 //! leaves its last CIB in `target/tmp/replanning.xml`.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "cases are files")]
+#![allow(
+    clippy::disallowed_macros,
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    reason = "cases are files, and their events are printed"
+)]
 
 mod checks;
 mod cib;
