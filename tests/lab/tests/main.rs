@@ -24,6 +24,7 @@ mod journal;
 mod lab;
 mod lanes;
 mod libraries;
+mod life_cycle;
 mod links;
 mod local_options;
 mod locks;

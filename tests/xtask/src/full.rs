@@ -80,6 +80,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["agents", "container", "postgresql", "recipes", "routed_ip"]),
     },
     Group {
+        name: "life-cycle",
+        contents: "replicated databases with real agents, from creation to deletion",
+        tests: Tests::Modules(&["life_cycle"]),
+    },
+    Group {
         name: "partners",
         contents: "Pacemaker, Corosync and its libraries, pcs, crmsh, booth and qnetd",
         tests: Tests::Modules(&[

@@ -1,0 +1,61 @@
+//! The manual's PostgreSQL recipe.
+
+use tests_lab::{Postgresql, commands, section, without_packages};
+
+use super::{Service, Site, lab, live};
+
+const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
+const PSQL: &str =
+    "PGCONNECT_TIMEOUT=5 timeout 30 /usr/lib/postgresql/15/bin/psql -U postgres -Atq";
+const HOME: &str = "/var/lib/postgresql";
+
+fn block(heading: &str, number: usize) -> String {
+    without_packages(&commands(section(PAGE, heading), number))
+}
+
+/// The synchronous standby needs a positive promotion score.
+fn service(score_lifetime: &str) -> Service {
+    let streaming = "from pg_stat_replication where state = 'streaming'";
+    Service {
+        resources: ["pgsql", "pgsql-vip"],
+        instance: "pgrep -o -x postgres".into(),
+        is_primary: format!("{PSQL} -h /run/pgsql -c 'select pg_is_in_recovery()' | grep -x f"),
+        replicas: format!(
+            "ask() {{ {PSQL} -h /run/pgsql -c \"$1\"; }}
+            sync=$(ask \"select application_name {streaming} and sync_state = 'sync'\")
+            test -n \"$sync\"
+            test $(crm_attribute -N $sync -l {score_lifetime} -n master-pgsql -G -q) -gt 0
+            ask \"select count(*) {streaming}\""
+        ),
+        write: format!("{PSQL} -h 10.77.0.100 -c \"insert into done values ($number)\""),
+        read: format!("{PSQL} -h 10.77.0.100 -c 'select number from done'"),
+        switch_over: block("Switchover", 0),
+        after_switchover: String::new(),
+        after_crash: block("Bring the old primary back", 0),
+        is_repaired_offline: false,
+        after_full_stop: String::new(),
+        add_replica: None,
+    }
+}
+
+fn copy_database() -> String {
+    format!(
+        "chown postgres: {HOME}\n{}\n{}",
+        block("1. Prepare each node", 0),
+        block("Add a node", 0)
+    )
+}
+
+#[test]
+fn with_the_pgsql_agent() {
+    let site = Site::start(lab("life-pgsql", 3, 10_000).persistent(HOME));
+    Postgresql::initialise(site.cluster()).unwrap();
+    Postgresql::configure(site.cluster(), None).unwrap();
+    let service = Service {
+        after_switchover: block("Bring the old primary back", 0),
+        after_full_stop: block("Bring the old primary back", 1),
+        add_replica: Some([copy_database(), block("Add a node", 1)]),
+        ..service("reboot")
+    };
+    live(&site, service);
+}
