@@ -2,6 +2,8 @@
 # An agent that writes into a ledger outside of the hosts when its resource becomes active and when
 # it has been stopped. Like an address, what is active is known by its parameter: with another one,
 # a stop stops nothing and a monitor finds nothing.
+#
+# Each action is carried out by a child process, which outlives the agent if the daemon is killed.
 export LC_ALL=C
 # The ledger has the time of the machine, whatever the clock of the host says.
 [ -n "$LD_PRELOAD" ] && exec env -u LD_PRELOAD "$0" "$@"
@@ -36,8 +38,20 @@ trouble() {
     fi
 }
 
-case $1 in
-meta-data)
+# What an action does before it takes effect. It takes $2 seconds.
+work() {
+    trouble "$1"
+    local interrupt=$outside/control/kill-during.$1.$HOSTNAME current
+    if [ -e "$interrupt" ] && rm "$interrupt" 2>/dev/null; then
+        kill -KILL "$(cat /run/systole/systole.lock)"
+        sleep 2
+    fi
+    [ -z "$2" ] || sleep "$2"
+    read -r current <"$state/$id.call"
+    [ "$current" = "$call" ] || record late "$id" "$1"
+}
+
+if [ "$1" = meta-data ]; then
     cat <<'END'
 <?xml version="1.0"?>
 <resource-agent name="ledger" version="1.0">
@@ -57,6 +71,7 @@ meta-data)
     <action name="monitor" timeout="10s" interval="1s"/>
     <action name="promote" timeout="10s"/>
     <action name="demote" timeout="10s"/>
+    <action name="notify" timeout="10s"/>
     <action name="migrate_to" timeout="10s"/>
     <action name="migrate_from" timeout="10s"/>
     <action name="meta-data" timeout="5s"/>
@@ -64,54 +79,70 @@ meta-data)
   </actions>
 </resource-agent>
 END
-    ;;
-start)
-    trouble start
-    if [ ! -e "$file" ]; then
-        record start "$id" "$OCF_RESKEY_value"
-        : >"$file"
-    fi
-    score
-    ;;
-stop)
-    trouble stop
-    [ -e "$file.promoted" ] && demote
-    rm -f "$file"
-    record stop "$id" "$OCF_RESKEY_value"
-    ;;
-monitor)
-    trouble monitor
-    [ -e "$file" ] || exit 7
-    # The score does not outlive the daemon.
-    score
-    [ -e "$file.promoted" ] && exit 8
     exit 0
-    ;;
-promote)
-    trouble promote
-    if [ ! -e "$file.promoted" ]; then
-        record start "$id.promoted" "$OCF_RESKEY_value"
-        : >"$file.promoted"
-    fi
-    ;;
-demote)
-    trouble demote
-    demote
-    ;;
-migrate_to)
-    trouble migrate_to
-    target=$OCF_RESKEY_CRM_meta_migrate_target
-    # Both hosts must be there for it.
-    [ -e "$file" ] && ping -q -c 1 -W 1 "$target" >/dev/null || exit 1
-    rm "$file"
-    record stop "$id" "$OCF_RESKEY_value"
-    on=$target record start "$id" "$OCF_RESKEY_value"
-    : >"$outside/state/$target/$id.$OCF_RESKEY_value"
-    ;;
-migrate_from)
-    trouble migrate_from
-    [ -e "$file" ] || exit 1
-    ;;
-validate-all) ;;
-*) exit 3 ;;
-esac
+fi
+[ "$1" = validate-all ] && exit 0
+
+act() {
+    case $1 in
+    start)
+        # The dependent is quicker than a promotion, so that a start during one is noticed.
+        if [ "$id" = front ]; then work start; else work start 0.1; fi
+        if [ ! -e "$file" ]; then
+            record start "$id" "$OCF_RESKEY_value"
+            : >"$file"
+        fi
+        score
+        ;;
+    stop)
+        work stop
+        [ -e "$file.promoted" ] && demote
+        rm -f "$file"
+        record stop "$id" "$OCF_RESKEY_value"
+        ;;
+    monitor)
+        trouble monitor
+        [ -e "$file" ] || exit 7
+        # The score does not outlive the daemon.
+        score
+        [ -e "$file.promoted" ] && exit 8
+        exit 0
+        ;;
+    promote)
+        work promote 0.4
+        if [ ! -e "$file.promoted" ]; then
+            record start "$id.promoted" "$OCF_RESKEY_value"
+            : >"$file.promoted"
+        fi
+        ;;
+    demote)
+        record call "$id" demote
+        work demote
+        demote
+        ;;
+    notify)
+        record call "$id" "$OCF_RESKEY_CRM_meta_notify_type-$OCF_RESKEY_CRM_meta_notify_operation"
+        trouble notify
+        ;;
+    migrate_to)
+        work migrate_to
+        target=$OCF_RESKEY_CRM_meta_migrate_target
+        # Both hosts must be there for it.
+        [ -e "$file" ] && ping -q -c 1 -W 1 "$target" >/dev/null || exit 1
+        rm "$file"
+        record stop "$id" "$OCF_RESKEY_value"
+        on=$target record start "$id" "$OCF_RESKEY_value"
+        : >"$outside/state/$target/$id.$OCF_RESKEY_value"
+        ;;
+    migrate_from)
+        trouble migrate_from
+        [ -e "$file" ] || exit 1
+        ;;
+    *) exit 3 ;;
+    esac
+}
+
+call=$$.$EPOCHREALTIME
+echo "$call" >"$state/$id.call"
+act "$1" &
+wait $!

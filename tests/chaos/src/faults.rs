@@ -1,7 +1,8 @@
 //! Faults: drawn from a seed, written as text, and parsed.
 //!
-//! A list of faults is a text file: first the cluster (`hosts 3 boot 1000`), then one fault per
-//! line, with its start and duration in milliseconds:
+//! A list of faults is a text file: first the cluster (`hosts 3 boot 1000`, followed by
+//! `unfencing` if its nodes need that), then one fault per line,
+//! with its start and duration in milliseconds:
 //! `at 1200 for 800 stop-daemon node2`. Lines that begin with `#` are comments.
 
 use std::fmt::{self, Display};
@@ -10,7 +11,9 @@ use std::str::FromStr;
 use crate::random::Random;
 
 /// Names of the resources whose activity is recorded, without the clone.
-pub(crate) const RESOURCES: [&str; 5] = ["alpha", "beta", "gamma", "first", "second"];
+pub(crate) const RESOURCES: [&str; 6] = ["alpha", "beta", "gamma", "first", "second", FRONT];
+/// The one that is colocated with the promoted instance of [`ROLES`], and ordered after its promotion.
+pub(crate) const FRONT: &str = "front";
 /// The one that migrates.
 pub(crate) const MIGRATES: &str = "gamma";
 /// A clone with one promoted instance, and the name under which its promotion is recorded.
@@ -21,7 +24,9 @@ pub(crate) const EXTRA: &str = "extra";
 
 /// The actions of all agents, of those of [`ROLES`], and of those of [`MIGRATES`].
 const ACTIONS: [&str; 3] = ["start", "stop", "monitor"];
-const ROLE_ACTIONS: [&str; 5] = ["start", "stop", "monitor", "promote", "demote"];
+const ROLE_ACTIONS: [&str; 6] = ["start", "stop", "monitor", "promote", "demote", "notify"];
+/// The actions during which a daemon may be killed.
+const INTERRUPTED_ACTIONS: [&str; 4] = ["start", "stop", "promote", "demote"];
 const MIGRATION_ACTIONS: [&str; 5] = ["start", "stop", "monitor", "migrate_to", "migrate_from"];
 /// The time span in which faults begin.
 const BEGIN_MS_MAX: u64 = 14_000;
@@ -99,6 +104,8 @@ pub enum Kind {
     CutPower(Vec<Host>),
     /// The daemon is killed; the host's service manager restarts it.
     KillDaemon(Host),
+    /// [`ROLES`] is restarted, and the daemon is killed during the next action of this name on the host.
+    KillDuring(String, Host),
     /// The daemon is suspended.
     StopDaemon(Host),
     /// All processes of the host are suspended.
@@ -149,6 +156,8 @@ pub struct Script {
     pub hosts: usize,
     /// How long a host takes to boot.
     pub boot_ms: u64,
+    /// Whether a storage switch is fenced together with the power, so that nodes have to be unfenced.
+    pub unfencing: bool,
     /// The faults.
     pub faults: Vec<Fault>,
 }
@@ -165,7 +174,7 @@ impl Script {
         let mut faults: Vec<Fault> =
             (0..count).map(|_| draw_fault(&mut random, hosts, focus)).collect();
         faults.sort_by_key(|fault| fault.at_ms);
-        Self { hosts, boot_ms, faults }
+        Self { hosts, boot_ms, unfencing: random.chance(2), faults }
     }
 
     /// Pauses of one host, from a short one to the longest that the others have to tolerate, each
@@ -178,7 +187,7 @@ impl Script {
             at_ms += for_ms + PAUSE_APART_MS;
             fault
         };
-        Self { hosts, boot_ms: 0, faults: PAUSES_MS.iter().map(fault).collect() }
+        Self { hosts, boot_ms: 0, unfencing: false, faults: PAUSES_MS.iter().map(fault).collect() }
     }
 
     /// The same cluster with other faults.
@@ -198,7 +207,7 @@ fn draw_kind(random: &mut Random, hosts: usize, focus: Option<Host>) -> Kind {
     let host = focus.unwrap_or_else(|| random.below(hosts) + 1);
     let other = (1..hosts).map(|step| (host - 1 + step) % hosts + 1).collect::<Vec<_>>();
     let other = *random.pick(&other);
-    match random.below(19) {
+    match random.below(20) {
         0 => Kind::CutPower(vec![host]),
         1 if focus.is_none() => {
             let all = random.chance(3);
@@ -229,6 +238,7 @@ fn draw_kind(random: &mut Random, hosts: usize, focus: Option<Host>) -> Kind {
         14 => Kind::Mute(host),
         15 => Kind::Jitter(host, *random.pick(&[20, 80, 200])),
         16 => Kind::Clock(host, *random.pick(&[-3600, -5, 5, 3600])),
+        17 => Kind::KillDuring((*random.pick(&INTERRUPTED_ACTIONS)).into(), host),
         _ => Kind::Operator(draw_command(random, host)),
     }
 }
@@ -302,6 +312,7 @@ impl Display for Kind {
         match self {
             Self::CutPower(hosts) => write!(f, "cut-power {}", list(hosts)),
             Self::KillDaemon(host) => write!(f, "kill-daemon node{host}"),
+            Self::KillDuring(action, host) => write!(f, "kill-during {action} node{host}"),
             Self::StopDaemon(host) => write!(f, "stop-daemon node{host}"),
             Self::Freeze(host) => write!(f, "freeze node{host}"),
             Self::Split(groups) => {
@@ -334,7 +345,8 @@ impl Display for Fault {
 
 impl Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "hosts {} boot {}", self.hosts, self.boot_ms)?;
+        let unfencing = if self.unfencing { " unfencing" } else { "" };
+        writeln!(f, "hosts {} boot {}{unfencing}", self.hosts, self.boot_ms)?;
         self.faults.iter().try_for_each(|fault| writeln!(f, "{fault}"))
     }
 }
@@ -384,9 +396,9 @@ impl<'a> Words<'a> {
         }
     }
 
-    fn action(&mut self, resource: &str) -> Result<String, String> {
+    fn action(&mut self, known: &[&str]) -> Result<String, String> {
         let word = self.next()?;
-        let known = actions(resource).contains(&word).then(|| word.to_owned());
+        let known = known.contains(&word).then(|| word.to_owned());
         known.ok_or_else(|| format!("'{word}' is not an action"))
     }
 
@@ -422,6 +434,7 @@ impl<'a> Words<'a> {
                 Kind::CutPower(self.to_hosts(hosts)?)
             }
             "kill-daemon" => Kind::KillDaemon(self.host()?),
+            "kill-during" => Kind::KillDuring(self.action(&INTERRUPTED_ACTIONS)?, self.host()?),
             "stop-daemon" => Kind::StopDaemon(self.host()?),
             "freeze" => Kind::Freeze(self.host()?),
             "split" => {
@@ -438,7 +451,7 @@ impl<'a> Words<'a> {
             "device" => Kind::Device(self.host()?, self.trouble()?),
             "agent" => {
                 let resource = self.resource()?;
-                let action = self.action(&resource)?;
+                let action = self.action(actions(&resource))?;
                 Kind::Agent(resource, action, self.host()?, self.trouble()?)
             }
             "fill-disk" => Kind::FillDisk(self.host()?),
@@ -476,6 +489,10 @@ impl FromStr for Script {
         let hosts = words.number()?;
         words.literal("boot")?;
         let boot_ms = words.number()?;
+        let unfencing = words.words.clone().next().is_some();
+        if unfencing {
+            words.literal("unfencing")?;
+        }
         words.end()?;
         if !(2..=9).contains(&hosts) {
             return Err(format!("{hosts} hosts are not between 2 and 9"));
@@ -484,7 +501,7 @@ impl FromStr for Script {
             read_fault(line, hosts).map_err(|error| format!("line {number}: {error}"))
         };
         let faults = lines.map(fault).collect::<Result<_, _>>()?;
-        Ok(Self { hosts, boot_ms, faults })
+        Ok(Self { hosts, boot_ms, unfencing, faults })
     }
 }
 
@@ -533,7 +550,7 @@ mod tests {
             .collect();
         kinds.sort();
         kinds.dedup();
-        assert_eq!(kinds.len(), 16 + 10, "{kinds:?}");
+        assert_eq!(kinds.len(), 17 + 10, "{kinds:?}");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The evidence: the ledger that agents keep outside of the hosts, the power log, and the
 //! partitions of the network. Times are in microseconds of the machine's clock.
 
+use std::ops::Range;
+
 /// A line of the ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -39,6 +41,27 @@ pub enum What {
         action: String,
         /// Whether the device reported success.
         done: bool,
+    },
+    /// It switched a host's access to the storage.
+    Fabric {
+        /// The host.
+        target: String,
+        /// Whether it was unfenced.
+        on: bool,
+    },
+    /// It was called for a demotion or a notification.
+    Call {
+        /// The resource.
+        resource: String,
+        /// `demote`, `pre-promote`, `post-stop`, ...
+        action: String,
+    },
+    /// Its child process was still at work after the next call of the agent.
+    Late {
+        /// The resource.
+        resource: String,
+        /// The child's action.
+        action: String,
     },
 }
 
@@ -100,7 +123,7 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    fn to_us(&self) -> u64 {
+    pub(crate) fn to_us(&self) -> u64 {
         match self.end {
             End::Open => u64::MAX,
             End::Stopped(at) | End::PowerLost(at) => at,
@@ -127,6 +150,9 @@ fn entry(line: &str) -> Option<Entry> {
         "start" => What::Start { resource: word()?, value: word()? },
         "stop" => What::Stop { resource: word()?, value: word()? },
         "fence" => What::Fence { target: word()?, action: word()?, done: word()? == "0" },
+        "fabric" => What::Fabric { target: word()?, on: word()? == "on" },
+        "call" => What::Call { resource: word()?, action: word()? },
+        "late" => What::Late { resource: word()?, action: word()? },
         _ => return None,
     };
     words.next().is_none().then_some(Entry { at_us, host, boot, what })
@@ -234,7 +260,9 @@ impl Evidence {
             let lost_at = match old.end {
                 _ if old.host == new.host => None,
                 End::Open => None,
-                End::PowerLost(at) => Some(at).filter(|at| !self.booted(&old.host, *at, new)),
+                End::PowerLost(at) => {
+                    Some(at).filter(|at| !self.has_booted(&old.host, *at..new.from_us))
+                }
                 End::Stopped(at) => self.cut_off(&old.host, at, new),
             };
             // If the old one is still active when the new one starts, that is another violation.
@@ -255,9 +283,9 @@ impl Evidence {
         found
     }
 
-    fn booted(&self, host: &str, since_us: u64, new: &Tenure) -> bool {
+    pub(crate) fn has_booted(&self, host: &str, during_us: Range<u64>) -> bool {
         let boots = self.power.iter().filter(|event| event.on && event.host == host);
-        boots.map(|event| event.at_us).any(|at| (since_us..new.from_us).contains(&at))
+        boots.map(|event| event.at_us).any(|at| during_us.contains(&at))
     }
 
     /// Since when the starting host could not learn of the stop at `stopped_us`.

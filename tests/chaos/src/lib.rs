@@ -2,7 +2,7 @@
 //!
 //! Each round creates a cluster in the lab with resources whose agent keeps a ledger outside of the
 //! hosts, injects a list of faults, ends them, and waits until everything runs again. These
-//! invariants are checked (numbered as in ARCHITECTURE.md; 8 is specific to this crate):
+//! invariants are checked (numbered as in ARCHITECTURE.md; 8 and up are specific to this crate):
 //!
 //! - 1: a resource is active on at most one host ([`Evidence::at_most_one_active`]);
 //! - 2: resources of a lost host start elsewhere only after a device has confirmed its fence
@@ -11,7 +11,11 @@
 //! - 5: everything runs again within a time limit, and nobody is fenced without need (see
 //!   [`need::fences_allowed`]);
 //! - 7: no daemon panics;
-//! - 8: a stop gets the parameters of its start ([`Evidence::stops_get_what_starts_got`]).
+//! - 8: a stop gets the parameters of its start ([`Evidence::stops_get_what_starts_got`]);
+//! - 9: the dependent of a promotable clone runs only where and while it is promoted, promotions are
+//!   announced, and hosts are unfenced before they start resources (`order.rs`);
+//! - 10: no child process of an agent is at work after the agent's next call
+//!   ([`Evidence::no_action_outlives_its_call`]).
 //!
 //! A seed determines the faults ([`Script::draw`]) but not the timing of the daemons, so the
 //! outcome may differ. A failing list is shortened by trying parts of it ([`shrink`]).
@@ -25,6 +29,7 @@
 mod faults;
 mod ledger;
 pub mod need;
+mod order;
 mod random;
 mod round;
 mod shrink;

@@ -27,6 +27,7 @@ fn suspects(kind: &Kind, hosts: usize) -> Vec<Host> {
     match kind {
         Kind::CutPower(hit) => hit.clone(),
         Kind::KillDaemon(host)
+        | Kind::KillDuring(_, host)
         | Kind::StopDaemon(host)
         | Kind::Freeze(host)
         | Kind::Deaf(host)

@@ -104,7 +104,7 @@ impl<'a> Round<'a> {
         let round =
             Self { script, stage, acknowledged: Mutex::default(), ended: AtomicBool::new(false) };
         round.wait(Self::formed).context("the cluster does not form")?;
-        round.stage.configure()?;
+        round.stage.configure(script.unfencing)?;
         round.wait(Self::settled).context("not everything runs at first")?;
         Ok(round)
     }
@@ -155,7 +155,8 @@ impl<'a> Round<'a> {
     /// Ends the faults as soon as a violation is detected.
     fn watch_ledger(&self) {
         while !self.ended.load(Ordering::Relaxed) {
-            let found = self.stage.evidence().map(|evidence| safety(&evidence));
+            let found =
+                self.stage.evidence().map(|evidence| safety(&evidence, self.script.unfencing));
             if found.is_ok_and(|found| !found.is_empty()) {
                 self.stage.note("something is violated");
                 self.stage.over.store(true, Ordering::Relaxed);
@@ -306,6 +307,9 @@ impl<'a> Round<'a> {
             let right = active.iter().all(|(_, active)| active == value.trim());
             ensure!(right, "{resource} is active as {active:?}, and {} is wanted", value.trim());
         }
+        for host in self.stage.lab.nodes().iter().filter(|_| self.script.unfencing) {
+            ensure!(evidence.is_unfenced(host), "{host} is not unfenced");
+        }
         let extra = evidence.active(EXTRA);
         ensure!(extra.is_empty(), "the deleted {EXTRA} is active on {extra:?}");
         self.equal("cibadmin -Q", "invariant 4: the CIBs")?;
@@ -326,7 +330,7 @@ impl<'a> Round<'a> {
     /// Checks the invariants that hold at any time.
     fn check(&self, report: &mut Report) -> anyhow::Result<()> {
         let evidence = self.stage.evidence()?;
-        report.violations.splice(0..0, safety(&evidence));
+        report.violations.splice(0..0, safety(&evidence, self.script.unfencing));
         let allowed = fences_allowed(self.script);
         for (host, allowed) in (1..).map(host_name).zip(allowed.each) {
             let fences = evidence.fences_of(&host);
@@ -384,12 +388,18 @@ impl<'a> Round<'a> {
 }
 
 /// Violations found in the ledger.
-pub(crate) fn safety(evidence: &Evidence) -> Vec<String> {
+pub(crate) fn safety(evidence: &Evidence, unfencing: bool) -> Vec<String> {
     let names: Vec<&str> = RESOURCES.into_iter().chain([PROMOTED, EXTRA]).collect();
     let mut found = evidence.at_most_one_active(&names);
     found.extend(evidence.nothing_starts_before_the_fence(&names));
     let all: Vec<&str> = names.into_iter().chain([EVERYWHERE, ROLES]).collect();
     found.extend(evidence.stops_get_what_starts_got(&all));
+    found.extend(evidence.dependent_runs_within_promotion());
+    found.extend(evidence.promotions_are_announced());
+    found.extend(evidence.no_action_outlives_its_call());
+    if unfencing {
+        found.extend(evidence.only_unfenced_hosts_start_resources());
+    }
     found
 }
 

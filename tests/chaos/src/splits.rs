@@ -131,7 +131,7 @@ pub fn split(
     (keep, always): (&Path, bool),
     mut tell: impl FnMut(u64, &Split) + Send,
 ) -> anyhow::Result<()> {
-    let script = Script { hosts: 2, boot_ms: BOOT_MS, faults: Vec::new() };
+    let script = Script { hosts: 2, boot_ms: BOOT_MS, unfencing: false, faults: Vec::new() };
     with_own_mounts(|| {
         let round = Round::start(&script, TOTEM)?;
         for host in [1, 2] {
@@ -207,7 +207,7 @@ fn one(round: &Round<'_>, decision: Decision, calm: Duration) -> anyhow::Result<
         round.formed()
     })?;
     configure(round, decision, false)?;
-    let violations = stage.evidence().map(|evidence| safety(&evidence))?;
+    let violations = stage.evidence().map(|evidence| safety(&evidence, false))?;
     let (survivors, took) = (survivors(), began.elapsed());
     let mut split = Split { decision, survivors, fenced, recovered, took, violations };
     if recovered >= SETTLE {

@@ -15,7 +15,7 @@ use nix::sys::signal::Signal;
 use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Lab};
 
 use crate::faults::{
-    Command, EXTRA, FLAP_MS, Fault, Host, Kind, MIGRATES, RESOURCES, ROLES, Script, Trouble,
+    Command, EXTRA, FLAP_MS, FRONT, Fault, Host, Kind, MIGRATES, RESOURCES, ROLES, Script, Trouble,
     host_name,
 };
 use crate::ledger::{Cut, Evidence, Power, read};
@@ -24,10 +24,12 @@ use crate::ledger::{Cut, Evidence, Power, read};
 pub(crate) const EVERYWHERE: &str = "everywhere";
 /// Resources that run once, except for the operator's.
 const SINGLE: [&str; 3] = [RESOURCES[0], RESOURCES[1], RESOURCES[2]];
+const GROUPED: [&str; 2] = [RESOURCES[3], RESOURCES[4]];
 const GROUP: &str = "pair";
 
 const JITTER: &str = "jitter.sh";
-const SCRIPTS: [(&str, &str); 4] = [
+const SCRIPTS: [(&str, &str); 5] = [
+    ("fabric.sh", include_str!("../agents/fabric.sh")),
     ("ledger.sh", include_str!("../agents/ledger.sh")),
     ("fence.sh", include_str!("../agents/fence.sh")),
     ("host.sh", include_str!("../agents/host.sh")),
@@ -109,7 +111,7 @@ pub(crate) struct Stage {
 impl Stage {
     /// Creates the hosts of a script, powered off.
     pub(crate) fn new(script: &Script, totem: &str) -> anyhow::Result<Self> {
-        let Script { hosts, boot_ms, faults } = script;
+        let Script { hosts, boot_ms, faults, .. } = script;
         let outside = tempfile::Builder::new().prefix("chaos-").tempdir()?;
         fs::set_permissions(outside.path(), fs::Permissions::from_mode(0o755))?;
         fs::create_dir(outside.path().join("control"))?;
@@ -132,6 +134,7 @@ impl Stage {
             .command([script("host.sh").into_os_string(), boot.into()])
             .bmc(Bmc::Embedded)
             .tool("fence_chaos", script("fence.sh"))
+            .tool("fence_fabric", script("fabric.sh"))
             .persistent(AGENT)
             .link(Path::new(AGENT).join("ledger"), script("ledger.sh"))
             .build()?;
@@ -174,7 +177,7 @@ impl Stage {
     }
 
     /// Creates the fence devices and resources.
-    pub(crate) fn configure(&self) -> anyhow::Result<()> {
+    pub(crate) fn configure(&self, unfencing: bool) -> anyhow::Result<()> {
         let must = |line: &str| self.ask("node1", line).map(drop);
         for node in self.lab.nodes() {
             let ip = self.lab.bmc_address(node)?;
@@ -184,20 +187,52 @@ impl Stage {
                  pcmk_host_list={node} op monitor interval=10s"
             ))?;
         }
+        if unfencing {
+            self.configure_fabric()?;
+        }
         let create = |id: &str, more: &str| {
             must(&format!("systole resource create {id} ocf:chaos:ledger value=v0 {more}"))
         };
         create(EVERYWHERE, &format!("{AGENT_TIMES} --clone"))?;
+        // A dependent that precedes its clone in the CIB is the harder case for the scheduler.
+        create(FRONT, &format!("{AGENT_TIMES} --disabled"))?;
         let monitor = "op monitor interval=900ms timeout=10s role=Promoted";
-        let roles = "op promote timeout=10s op demote timeout=10s --promotable";
-        create(ROLES, &format!("{AGENT_TIMES} {monitor} {roles}"))?;
+        let roles = "op promote timeout=10s op demote timeout=10s op notify timeout=10s";
+        create(ROLES, &format!("{AGENT_TIMES} {monitor} {roles} --disabled"))?;
+        for words in [
+            format!("resource promotable {ROLES} notify=true"),
+            format!("constraint colocation {FRONT} {ROLES}-clone --with-role Promoted"),
+            format!(
+                "constraint order {ROLES}-clone {FRONT} --first-action promote --then-action start"
+            ),
+            format!("resource enable {ROLES} {FRONT}"),
+        ] {
+            must(&format!("systole {words}"))?;
+        }
         for id in SINGLE {
             let migrates = if id == MIGRATES { MIGRATION } else { "" };
             create(id, &format!("{AGENT_TIMES} {migrates}"))?;
         }
-        RESOURCES[SINGLE.len()..]
-            .iter()
-            .try_for_each(|id| create(id, &format!("{AGENT_TIMES} --group {GROUP}")))
+        GROUPED.iter().try_for_each(|id| create(id, &format!("{AGENT_TIMES} --group {GROUP}")))
+    }
+
+    /// Adds the storage switch to the fencing of each node.
+    fn configure_fabric(&self) -> anyhow::Result<()> {
+        let must = |words: &str| self.ask("node1", &format!("systole --force stonith {words}"));
+        let nodes = self.lab.nodes();
+        let hosts = nodes.join(",");
+        must(&format!(
+            "create fabric fence_fabric pcmk_host_list={hosts} meta provides=unfencing"
+        ))?;
+        for node in nodes {
+            // Two nodes would cut each other off from the storage, unknown to the survivor.
+            let devices = match nodes.len() {
+                2 => format!("fence-{node} fabric"),
+                _ => format!("fabric fence-{node}"),
+            };
+            must(&format!("level add {node} 1 {devices}"))?;
+        }
+        Ok(())
     }
 
     /// The evidence so far.
@@ -252,6 +287,11 @@ impl Stage {
                 hosts.iter().try_for_each(|host| Ok(lab.power_off(&host_name(*host))?))
             }
             Kind::KillDaemon(host) => self.signal(*host, Signal::SIGKILL),
+            Kind::KillDuring(action, host) => {
+                File::create(self.control_of_kill(action, *host))?;
+                self.operate(number, &Command::Update(ROLES.to_owned()));
+                Ok(())
+            }
             Kind::StopDaemon(host) => self.signal(*host, Signal::SIGSTOP),
             Kind::Freeze(host) => Ok(lab.freeze(&host_name(*host))?),
             Kind::Split(groups) => self.split(groups),
@@ -323,6 +363,7 @@ impl Stage {
                 self.lab.signal(&host_name(*host), JITTER, Signal::SIGTERM)?;
                 Ok(())
             }
+            Kind::KillDuring(action, host) => remove(&self.control_of_kill(action, *host)),
             Kind::KillDaemon(_) | Kind::Hog(_) => Ok(()),
             Kind::Operator(Command::Leave(host)) => self.start_daemon(&host_name(*host)),
             Kind::Operator(command) => {
@@ -419,6 +460,10 @@ impl Stage {
 
     fn control_of_agent(&self, id: &str, action: &str, host: Host, trouble: Trouble) -> PathBuf {
         self.control(&format!("agent.{id}.{action}.node{host}.{trouble}"))
+    }
+
+    fn control_of_kill(&self, action: &str, host: Host) -> PathBuf {
+        self.control(&format!("kill-during.{action}.node{host}"))
     }
 
     fn filler(&self, host: &str) -> anyhow::Result<PathBuf> {

@@ -47,6 +47,11 @@ fn the_invariants_hold_during_a_short_list_of_faults() {
 }
 
 #[test]
+fn the_invariants_hold_if_daemons_are_killed_during_actions() {
+    play(include_str!("../../chaos/replays/orphans"), "orphans");
+}
+
+#[test]
 fn of_two_nodes_that_lose_each_other_exactly_one_survives() {
     let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join("splits");
     let mut violations = Vec::new();
