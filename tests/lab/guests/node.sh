@@ -19,6 +19,9 @@ SBD_WATCHDOG_DEV=/dev/watchdog1
 SBD_WATCHDOG_TIMEOUT=3
 END
 fi
+daemon="systole daemon" pause=0.1
+# What the test adds.
+. /var/lib/lab/prepare
 
 cd /var/lib/lab || exit
 rm -f ask.* code.*
@@ -26,12 +29,12 @@ boot=$(($(ls -d alive.* 2>/dev/null | wc -l) + 1))
 # The machine's clock dates this file, until the host is reset.
 while :; do
     : >"alive.$boot"
-    sleep 0.1
+    sleep $pause
 done &
-systole daemon &
+$daemon &
 
 # What the test wants to be run here.
-while sleep 0.1; do
+while sleep $pause; do
     for ask in ask.*; do
         [ -e "$ask" ] || continue
         sh "$ask" >"out.${ask#ask.}" 2>&1

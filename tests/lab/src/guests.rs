@@ -10,30 +10,30 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use crate::{Cluster, Lab};
+use crate::{Cluster, Lab, LabBuilder};
 
 /// The folder by which a guest is reached.
 const FOLDER: &str = "/var/lib/lab";
 const GUEST: &str = include_str!("../guests/node.sh");
 
-/// What a host runs. Its own address goes to the guest.
+/// What a host runs. Its own address goes to the guest, whose `eth1` is in the network of the BMCs.
 const BOOT: &str = r#"set -e
 mac=$(ip -brief link show eth0 | awk '{ print $3 }')
 address=$(ip -brief -4 address show eth0 | awk '{ print $3 }')
 ip address flush dev eth0
 ip link set eth0 address 02:78:00:00:00:01
-ip link add both type bridge
-ip tuntap add guest mode tap
-for link in eth0 guest both; do
-    [ $link = both ] || ip link set $link master both
-    ip link set $link up
+for n in 0 1; do
+    ip link add both$n up type bridge
+    ip tuntap add guest$n mode tap
+    for link in eth$n guest$n; do ip link set $link master both$n up; done
 done
 chmod +x /var/lib/lab/init
 crashes() { grep -ac 'in SIGSEGV handler' /proc/$$/fd/1 || true; }
 while :; do
     seen=$(crashes)
     unshare -p -f -m --mount-proc --kill-child linux.uml mem=256M root=/dev/root rootfstype=hostfs rootflags=/ \
-        rw con=null con0=fd:0,fd:1 quiet "eth0=tuntap,guest,$mac" init=/var/lib/lab/init "host=$(hostname)" \
+        rw con=null con0=fd:0,fd:1 quiet "eth0=tuntap,guest0,$mac" eth1=tuntap,guest1 \
+        init=/var/lib/lab/init "host=$(hostname)" \
         "address=${address%/*}" "PATH=$PATH" "HA_SBIN_DIR=$HA_SBIN_DIR" $GUEST_ARGUMENTS </dev/null &
     guest=$!
     # The kernel sometimes crashes while it restarts, and hangs. A watchdog would not let it.
@@ -55,15 +55,22 @@ impl Guests {
     /// Starts them, with these words on the command lines of their kernels, of which `NAME=VALUE` is a
     /// variable for their programs.
     pub fn start(name: &str, count: usize, arguments: &str) -> anyhow::Result<Guests> {
-        let lab = Lab::cluster(name, count)
-            .command(["sh", "-c", BOOT])
-            .env("GUEST_ARGUMENTS", arguments)
-            .persistent(FOLDER)
-            .content(format!("{FOLDER}/init"), GUEST);
-        let guests = Guests { cluster: Cluster::of(lab.build()?), asked: Cell::new(0) };
+        let guests = Guests::build(Lab::cluster(name, count), "", arguments)?;
         guests.cluster.power_on_nodes()?;
         guests.wait_complete();
         Ok(guests)
+    }
+
+    /// The same with a given lab, whose hosts stay off. Each guest sources `prepare` before it starts
+    /// its daemon.
+    pub fn build(lab: LabBuilder, prepare: &str, arguments: &str) -> anyhow::Result<Guests> {
+        let lab = lab
+            .command(["sh", "-c", BOOT])
+            .env("GUEST_ARGUMENTS", arguments)
+            .persistent(FOLDER)
+            .content(format!("{FOLDER}/init"), GUEST)
+            .content(format!("{FOLDER}/prepare"), prepare);
+        Ok(Guests { cluster: Cluster::of(lab.build()?), asked: Cell::new(0) })
     }
 
     /// One file for each time that a guest has started, in order.
@@ -86,9 +93,19 @@ impl Guests {
 
     /// Runs a script on a guest, and returns its output if it succeeds.
     pub fn ask(&self, node: &str, script: &str) -> anyhow::Result<String> {
-        const PATIENCE: Duration = Duration::from_secs(20);
+        self.ask_within(node, script, Duration::from_secs(20))
+    }
+
+    /// The same with another timeout. A guest discards what it was asked before it booted.
+    pub fn ask_within(
+        &self,
+        node: &str,
+        script: &str,
+        timeout: Duration,
+    ) -> anyhow::Result<String> {
         let number = self.asked.replace(self.asked.get() + 1);
         let folder = self.cluster.disk(node, Path::new(FOLDER))?;
+        let lives = self.lives(node)?.len();
         fs::write(folder.join("new"), script)?;
         fs::rename(folder.join("new"), folder.join(format!("ask.{number}")))?;
         let began = Instant::now();
@@ -100,7 +117,8 @@ impl Guests {
                 ensure!(code == "0\n", "{node}$ {script}\n{output}");
                 return Ok(output);
             }
-            ensure!(began.elapsed() < PATIENCE, "{node} does not answer: {script}");
+            ensure!(self.lives(node)?.len() == lives, "{node} has booted since: {script}");
+            ensure!(began.elapsed() < timeout, "{node} does not answer: {script}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }

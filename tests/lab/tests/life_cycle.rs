@@ -1,12 +1,14 @@
 //! Real agents of promotable clones through their whole life. The software itself, not the cluster,
 //! is asked for its role, and every acknowledged write has to survive every step.
 
+mod drbd;
 mod postgresql;
+mod redis;
 
 use std::time::Duration;
 
 use serde_json::Value;
-use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Lab, LabBuilder, PATIENCE};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Guests, Lab, LabBuilder, PATIENCE};
 
 /// Runs the daemon and restarts it after a crash, like its unit. The spare host waits until it has
 /// joined, and any host while it has the file `hold`.
@@ -46,9 +48,14 @@ struct Service {
     add_replica: Option<[String; 2]>,
 }
 
+enum Hosts {
+    Plain(Cluster),
+    Guests(Guests),
+}
+
 /// A cluster with fencing, and a spare host that is not a member yet.
 struct Site {
-    cluster: Cluster,
+    hosts: Hosts,
     patience: Duration,
 }
 
@@ -65,7 +72,7 @@ fn lab(name: &str, members: usize, token_ms: u32) -> LabBuilder {
 impl Site {
     fn start(lab: LabBuilder) -> Site {
         let cluster = Cluster::start_lab(lab.build().unwrap());
-        Site { cluster, patience: 2 * PATIENCE }.with_fencing()
+        Site { hosts: Hosts::Plain(cluster), patience: 2 * PATIENCE }.with_fencing()
     }
 
     fn with_fencing(self) -> Site {
@@ -85,14 +92,22 @@ impl Site {
     }
 
     fn cluster(&self) -> &Cluster {
-        &self.cluster
+        match &self.hosts {
+            Hosts::Plain(cluster) => cluster,
+            Hosts::Guests(guests) => &guests.cluster,
+        }
     }
 
     fn run(&self, node: &str, script: &str) -> anyhow::Result<String> {
         let script = format!("set -e; cd /\n{script}");
-        let output = self.cluster.exec(node, &["sh", "-c", &script], self.patience)?;
-        anyhow::ensure!(output.success(), "{node}$ {script}\n{output:?}");
-        Ok(output.stdout)
+        match &self.hosts {
+            Hosts::Guests(guests) => guests.ask_within(node, &script, self.patience),
+            Hosts::Plain(cluster) => {
+                let output = cluster.exec(node, &["sh", "-c", &script], self.patience)?;
+                anyhow::ensure!(output.success(), "{node}$ {script}\n{output:?}");
+                Ok(output.stdout)
+            }
+        }
     }
 
     #[track_caller]

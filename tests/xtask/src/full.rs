@@ -81,7 +81,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         name: "life-cycle",
-        contents: "replicated databases with real agents, from creation to deletion",
+        contents: "PostgreSQL with two agents, Redis and DRBD, from creation to deletion",
         tests: Tests::Modules(&["life_cycle"]),
     },
     Group {

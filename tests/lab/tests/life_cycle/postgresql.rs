@@ -1,6 +1,6 @@
-//! The manual's PostgreSQL recipe.
+//! The manual's PostgreSQL recipe, with both agents.
 
-use tests_lab::{Postgresql, commands, section, without_packages};
+use tests_lab::{Postgresql, UNPACKED, commands, section, without_packages};
 
 use super::{Service, Site, lab, live};
 
@@ -13,7 +13,7 @@ fn block(heading: &str, number: usize) -> String {
     without_packages(&commands(section(PAGE, heading), number))
 }
 
-/// The synchronous standby needs a positive promotion score.
+/// What both agents have in common. The synchronous standby needs a positive promotion score.
 fn service(score_lifetime: &str) -> Service {
     let streaming = "from pg_stat_replication where state = 'streaming'";
     Service {
@@ -56,6 +56,32 @@ fn with_the_pgsql_agent() {
         after_full_stop: block("Bring the old primary back", 1),
         add_replica: Some([copy_database(), block("Add a node", 1)]),
         ..service("reboot")
+    };
+    live(&site, service);
+}
+
+#[test]
+fn with_paf() {
+    // The agent finds its modules beside its real path. `systemd-tmpfiles` runs at boot.
+    let boot = format!(
+        "for path in /usr/lib/ocf/resource.d/heartbeat /usr/lib/ocf/lib/heartbeat; do
+            mount -t overlay paf -o lowerdir={UNPACKED}/resource-agents-paf$path:$path $path
+        done
+        [ ! -e /etc/tmpfiles.d/pgsql.conf ] || systemd-tmpfiles --create pgsql.conf
+        await-recovery; exec sh /etc/pacemaker/daemon"
+    );
+    let lab = lab("life-paf", 3, 10_000).persistent(HOME).persistent("/etc/tmpfiles.d");
+    let site = Site::start(lab.command(["sh", "-c", &boot]));
+    Postgresql::initialise(site.cluster()).unwrap();
+    let on_each = block("Use PAF instead", 0);
+    site.cluster().nodes().iter().for_each(|node| _ = site.must(node, &on_each));
+    Postgresql::configure(site.cluster(), Some(block("Use PAF instead", 1))).unwrap();
+    let add_replica = [format!("{}\n{on_each}", copy_database()), String::new()];
+    let service = Service {
+        after_crash: block("Use PAF instead", 2),
+        is_repaired_offline: true,
+        add_replica: Some(add_replica),
+        ..service("forever")
     };
     live(&site, service);
 }
