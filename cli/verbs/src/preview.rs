@@ -1,9 +1,9 @@
 //! What a change does, as shown before it is made.
 
 use cib_xml::Doc;
-use cli_operator::advice;
 use cli_operator::change::{differences, effects};
 use cli_operator::disruption::objections;
+use cli_operator::{advice, deletion};
 use serde::Serialize;
 
 use crate::print_json;
@@ -67,6 +67,7 @@ impl Preview {
             };
         }
         let mut warnings = advice::new(before, after);
+        warnings.extend(deletion::warning(before, after));
         warnings.extend(objections(before, after).iter().map(ToString::to_string));
         Preview {
             changes,

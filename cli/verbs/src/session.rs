@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use cib_store::{ErrorKind, Operation, StoreError};
 use cib_xml::Doc;
-use cli_operator::disruption::{self, Consent};
+use cli_operator::disruption::Consent;
 use cli_operator::edit::{refusal, refused};
-use cli_operator::{Cluster, advice, change, settle};
+use cli_operator::{Cluster, advice, change, deletion, settle};
 use cli_tools::checks;
 use cli_tools::cib::FileCib;
 use cli_tools::exit;
@@ -202,14 +202,14 @@ impl Session {
         Consent::Awaited { patience, tell }
     }
 
-    /// Changes the CIB as [`disruption::change`] does; with `--wait`, the change waits if that can help.
+    /// Changes the CIB as [`deletion::change`] does; with `--wait`, the change waits if that can help.
     pub(crate) fn change_with_consent(
         &mut self,
         cib: Doc,
         plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
     ) -> anyhow::Result<Doc> {
         let consent = self.consent(self.wait.unwrap_or_default());
-        let before = disruption::change(&mut self.cluster, cib, consent, plan)?;
+        let before = deletion::change(&mut self.cluster, cib, consent, plan)?;
         if self.before.is_some() {
             // What has failed while it waited does not follow from it.
             self.before = Some(before.clone());

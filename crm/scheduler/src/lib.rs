@@ -48,7 +48,7 @@ pub use base::{ActionIx, NodeIx, RscIx};
 pub use notes::Note;
 pub use plan::{Change, Plan, Problem};
 pub use reasons::{Contribution, Reason, Reasons};
-pub use status::PlanFlags;
+pub use status::{DELETING, PlanFlags};
 
 /// Plans for a CIB at a certain time.
 ///

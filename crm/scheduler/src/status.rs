@@ -3,6 +3,7 @@
 mod actions;
 mod bundle;
 mod config;
+mod deleting;
 mod digest;
 mod expiry;
 mod failcount;
@@ -31,6 +32,7 @@ use crate::reasons::Reasons;
 
 pub(crate) use config::Placement;
 pub use config::PlanFlags;
+pub use deleting::DELETING;
 pub(crate) use failcount::Count;
 pub(crate) use history::{Agent, active_range, agent_of, sorted_ops};
 pub(crate) use places::{Places, Where};
@@ -134,6 +136,8 @@ pub(crate) struct Status {
     pub(crate) failed: Known<Vec<FailedOp>>,
     pub(crate) param_checks: Vec<ParamCheck>,
     stop_needed: Vec<RscIx>,
+    /// The ids of top-level resources that are about to be deleted.
+    deleting: Vec<Str>,
     pub(crate) dc: Known<Option<NodeIx>>,
     pub(crate) recheck_by: Option<i64>,
     pub(crate) notes: Vec<crate::Note>,
@@ -166,6 +170,7 @@ impl Status {
             failed: Known(Vec::new()),
             param_checks: Vec::new(),
             stop_needed: Vec::new(),
+            deleting: Vec::new(),
             dc: Known(None),
             recheck_by: None,
             notes: Vec::new(),
@@ -186,6 +191,7 @@ impl Status {
             status.recheck_at(at);
         }
         status.unpack_nodes();
+        status.unpack_deletions();
         status.unpack_resources();
         status.unpack_status();
         for rsc in status.top.clone() {

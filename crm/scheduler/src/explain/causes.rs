@@ -129,7 +129,9 @@ impl Causes<'_> {
             let text = format!("{owner} is not managed ({name})");
             self.add(text, Some(Change::Manage(owner)));
         }
-        if let Some(role) = plan[rsc].meta.get("target-role").and_then(Role::parse)
+        if plan.is_being_deleted(rsc) {
+            self.add(format!("{} is being deleted", plan[plan.outermost(rsc)].id), None);
+        } else if let Some(role) = plan[rsc].meta.get("target-role").and_then(Role::parse)
             && (role == Role::Stopped || (role == Role::Unpromoted && plan.is_promotable(rsc)))
         {
             let owner = owner_of(plan, rsc, "target-role");

@@ -184,6 +184,9 @@ impl Status {
         if let Some(p) = self[rsc].parent {
             self[p].meta.iter().for_each(|(n, v)| meta.set_default(n, v));
         }
+        if self.is_being_deleted(rsc) {
+            meta.set("target-role", "Stopped");
+        }
         next.into_iter().for_each(|at| self.recheck_at(at));
         meta
     }

@@ -7,7 +7,7 @@ use cib_xml::Doc;
 use cli_operator::Cluster;
 use cli_operator::change::{self, Preview, is_outdated};
 use cli_operator::edit::{difference, refused};
-use cli_operator::{agent_state, disruption};
+use cli_operator::{agent_state, deletion, disruption};
 use cli_tools::agents::Agent;
 use cli_tools::checks::{Agents, Installed};
 use crm_api::Request;
@@ -171,7 +171,7 @@ pub(super) fn restore(
 /// Is compiled once, and not for each plan.
 async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Answer {
     let sees_all = app.daemon.sees_all(&user.name).await?;
-    let changed = app.daemon.run(&user.name, move |cluster| {
+    let make = move |cluster: &mut Cluster, stops: &mut deletion::Stops| {
         for _ in 0..TRIES_MAX {
             let before = read(cluster)?;
             check_version(&manner, &before)?;
@@ -184,6 +184,9 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
             }
             let applied = !manner.dry_run && !preview.changes.is_empty();
             if applied {
+                if sees_all {
+                    stops.prepare(cluster, &before, &after)?;
+                }
                 let operation = match manner.version {
                     // The status has no version that a client could know.
                     Some(_) if is_configuration => change::only_after(&before, operation),
@@ -206,7 +209,8 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
         let text = "the status of the cluster changes too quickly to make a change for one version";
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
         Err(problem.remedy("try again later, or without 'If-Match'").into())
-    });
+    };
+    let changed = app.daemon.run(&user.name, |cluster| deletion::with_stops(cluster, make));
     answer(changed.await?)
 }
 
@@ -250,7 +254,8 @@ fn expected(before: &Doc, operation: &Operation, sees_all: bool) -> anyhow::Resu
 /// The configuration after an operation, and what the cluster does about it.
 fn predicted(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Preview)> {
     let after = change::after(before, operation).map_err(refused)?;
-    let preview = change::preview(before, &after, &Unprivileged)?;
+    let mut preview = change::preview(before, &after, &Unprivileged)?;
+    preview.warnings.extend(deletion::warning(before, &after));
     Ok((after, preview))
 }
 
