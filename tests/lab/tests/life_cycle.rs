@@ -246,22 +246,26 @@ impl<'a> Life<'a> {
         let (site, old) = (self.site, self.primary);
         let other = site.cluster().another(&[old]);
         site.settle(old, self.members.len());
-        let is_held = self.service.is_repaired_offline;
-        if is_held {
-            site.must(old, "touch /etc/pacemaker/hold");
-        }
-        // The fence switches the host on again.
+        // The fence switches the host on again. If it rejoined before the promotion, it could win that.
+        site.must(old, "touch /etc/pacemaker/hold");
         site.cluster().power_off(old).unwrap();
         site.wait("another node is the primary", || {
             let mut others = self.members.iter().filter(|node| *node != old);
             others.any(|node| site.run(node, &self.service.is_primary).is_ok())
         });
+        let release = || {
+            site.wait("the host is up", || site.run(old, "rm -f /etc/pacemaker/hold").is_ok());
+        };
+        let is_held = self.service.is_repaired_offline;
+        if !is_held {
+            release();
+        }
         site.settle(other, self.members.len() - usize::from(is_held));
         if !self.service.after_crash.is_empty() {
             self.check("power cut", self.members.len() - 2);
             self.follow(old, &self.service.after_crash);
         }
-        site.must(old, "rm -f /etc/pacemaker/hold");
+        release();
         self.check("return after the power cut", self.members.len() - 1);
         assert_ne!(self.primary, old);
         self.assert_no_failures("power cut");
@@ -294,6 +298,7 @@ impl<'a> Life<'a> {
         site.settle(self.primary, count);
         site.run(&spare, &self.service.instance).expect_err("nothing runs on the removed node");
         self.check("remove the node", count - 1);
+        self.assert_no_failures("remove the node");
     }
 
     fn delete(&self) {

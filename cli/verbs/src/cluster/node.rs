@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use cli_operator::node::shutdown;
 use cli_operator::settings::CONF;
+use cli_operator::status::view_of;
 use crm_api::Request;
 
 use super::conf::{self, NewNode};
@@ -22,6 +23,9 @@ pub(super) const PORT: u16 = 5405;
 /// How long a node that is to be removed may take to stop its resources.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
 const LOOK: Duration = Duration::from_millis(200);
+/// How long a node that has left stays in the configuration. A monitor that has just seen it as a member may still
+/// set its promotion score, and PAF retries that until the monitor times out.
+const AGENT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -215,6 +219,9 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
                 STOP_TIME.as_secs() / 60
             );
             std::thread::sleep(LOOK);
+        }
+        if view_of(session.cib()?).resources.iter().any(|rsc| rsc.promotable) {
+            std::thread::sleep(AGENT_GRACE_PERIOD);
         }
     }
     reload(session, Some(text), false, "")?;
