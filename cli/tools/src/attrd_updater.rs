@@ -32,7 +32,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("node", 'N', "The node, if it is not the local one"),
     flag("all", 'A', "With --query: of all nodes"),
     flag("private", 'p', "Never write it to the CIB"),
-    value("lifetime", 'l', "").idle("these attributes last until the node leaves the cluster"),
+    value("lifetime", 'l', ""),
     value("wait", 'W', "").implied("a change is answered once all members are certain to make it"),
     flag("utilization", 'z', "A new attribute is a capacity of the node"),
     opt("quiet", 'q', Value::No, "Print only the value"),
@@ -50,6 +50,12 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 }
 
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+    // PAF passes "reboot" in every call, which is what these attributes have anyway.
+    if given.get("lifetime").is_some_and(|lifetime| lifetime != "reboot") {
+        out.fail(
+            "warning: --lifetime has no effect: these attributes last until the node leaves the cluster",
+        );
+    }
     if given.has("refresh") {
         return ask(&Request::RefreshAttributes).map(|_| ());
     }
