@@ -216,7 +216,9 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
         Reason::FatalError => (failed(plan, rsc, node, "a failure rules out all nodes"), cleanup()),
         Reason::MigrationThreshold => (threshold(plan, rsc, node), cleanup()),
         Reason::Ticket => ticket(plan, rsc),
-        Reason::TargetRole if plan.is_being_deleted(rsc) => ("it is being deleted".to_owned(), None),
+        Reason::TargetRole if plan.is_being_deleted(rsc) => {
+            ("it is being deleted".to_owned(), None)
+        }
         Reason::TargetRole if plan.is_disabled(rsc) => ("target-role is Stopped".to_owned(), None),
         Reason::TargetRole => ("a failure or a shutdown keeps it stopped".to_owned(), None),
         Reason::InstanceLimit => {

@@ -21,6 +21,12 @@ impl Graph<'_> {
         }
         let active: Vec<Task> =
             orders.keys().copied().filter(|first| !self.is_down(*first)).collect();
+        // A demotion precedes the stop of the same resource.
+        let demoted = orders.values().flatten().filter(|(_, down)| *down == task::DEMOTE);
+        let demoted: BTreeSet<RscIx> = demoted.map(|(rsc, _)| *rsc).collect();
+        for rsc in demoted.into_iter().filter(|rsc| self.is_down((*rsc, task::STOP))) {
+            orders.entry((rsc, task::DEMOTE)).or_default().push((rsc, task::STOP));
+        }
         let mut doable = None;
         for first in &active {
             let mut stops = self.operations(*first);

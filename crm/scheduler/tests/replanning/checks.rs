@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use cib_xml::{Doc, Node};
 use crm_executor::Operation;
 use crm_graph::{Action, ActionKind, Synapse, Transition};
 
@@ -90,6 +91,8 @@ impl Step {
 #[derive(Default)]
 pub(crate) struct Checker {
     pub(crate) steps: Vec<Step>,
+    /// The clone of each cloned primitive.
+    clones: BTreeMap<String, String>,
     in_flight: Vec<Step>,
     /// For each step that is still wanted, those that have to end first.
     waits_for: BTreeMap<Step, BTreeSet<Step>>,
@@ -106,6 +109,16 @@ pub(crate) struct Checker {
 }
 
 impl Checker {
+    pub(crate) fn new(cib: &Doc) -> Checker {
+        let mut clones = BTreeMap::new();
+        for clone in cib.root().descendants().filter(|element| element.name() == "clone") {
+            let id = |element: Node<'_>| element.attr("id").unwrap_or_default().to_owned();
+            let members = clone.descendants().filter(|element| element.name() == "primitive");
+            clones.extend(members.map(|member| (id(member), id(clone))));
+        }
+        Checker { clones, ..Checker::default() }
+    }
+
     pub(crate) fn note(&mut self, text: String) {
         self.log.push(text);
     }
@@ -132,7 +145,12 @@ impl Checker {
         self.waits_for.retain(|then, _| wanted.contains(then));
         for (then, firsts) in &mut self.waits_for {
             // The instances of an ordered clone may be numbered differently in each plan.
-            let is_peer = |s: &Step| (&s.resource, &s.what) == (&then.resource, &then.what);
+            let clone = self.clones.get(&then.resource);
+            let is_sibling = |s: &Step| {
+                s.node != then.node && clone.is_some() && self.clones.get(&s.resource) == clone
+            };
+            let is_peer =
+                |s: &Step| s.what == then.what && (s.resource == then.resource || is_sibling(s));
             let is_due = |s: &Step| (wanted.contains(s) && !is_peer(s)) || self.owed.contains(s);
             // A later plan may do without a fence, or without what a pre-notification announces.
             let goes_on = |s: &Step| {
@@ -155,13 +173,20 @@ impl Checker {
         let counts = |first: &&Step| match first.is_notification() {
             true => self.can_be_sent(first, active),
             // Orderings after the probes of other resources only avoid needless work.
-            false if first.what == "probe" => first.resource == step.resource,
+            false if first.what == "probe" => {
+                first.resource == step.resource && !step.is_notification()
+            }
             false => first.is_active(active) || !cleans_up(first),
         };
         if let Some(first) = firsts.iter().filter(|first| **first != step).find(counts) {
             self.fail(format!("{step} begins before the end of {first}"));
         }
-        let is_due = |n: &&Step| n.reports(&step) && (step.what == "start" || n.is_active(active));
+        let is_stopping = |n: &Step| {
+            let is_its = |s: &&Step| (&s.resource, &s.node) == (&n.resource, &n.node);
+            self.in_flight.iter().filter(is_its).any(|s| s.what == "stop")
+        };
+        let stays = |n: &Step| n.is_active(active) && !is_stopping(n);
+        let is_due = |n: &&Step| n.reports(&step) && (step.what == "start" || stays(n));
         self.owed.extend(self.notifications.iter().filter(is_due).cloned());
         if step.what == "migrate_from" {
             // The resource is then active on the target, and the stop on the source only cleans up.

@@ -151,7 +151,7 @@ impl Cluster {
             now: Instant(0),
             calls: latest_call(doc),
             plans: 0,
-            checker: Checker::default(),
+            checker: Checker::new(doc),
         };
         let members: Vec<NodeId> = cluster.names.keys().copied().collect();
         let quorate = cib_model::is_true(doc.root().attr("have-quorum"));

@@ -34,6 +34,9 @@ fn runs() -> u64 {
     std::env::var("RUNS").map_or(2, |runs| runs.parse().expect("RUNS is a number"))
 }
 
+/// Generated clusters that have failed.
+const REGRESSIONS: [u64; 6] = [259, 264, 276, 286, 309, 314];
+
 /// Conformance cases that are left out, each with the reason.
 const EXCEPTIONS: [(&str, &str); 7] = [
     (
@@ -127,10 +130,15 @@ fn conformance_cases() {
 
 #[test]
 fn generated_clusters() {
-    let range = std::env::var("SEEDS").unwrap_or_else(|_| "0..60".to_owned());
-    let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
+    let seeds: Vec<u64> = match std::env::var("SEEDS") {
+        Ok(range) => {
+            let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
+            (from.parse().unwrap()..to.parse().unwrap()).collect()
+        }
+        Err(_) => (0..60).chain(REGRESSIONS).collect(),
+    };
     let mut faults = Vec::new();
-    for seed in from.parse::<u64>().unwrap()..to.parse().unwrap() {
+    for seed in seeds {
         if is_selected(&seed.to_string()) {
             generate::live(seed, |name, cib, active| {
                 let known = faults.len();
