@@ -16,7 +16,7 @@ const DAEMON: &str = "if [ $(hostname) = $SPARE ]; then
     rm -f /etc/corosync/authkey /etc/corosync/corosync.conf
     until [ -e /run/joined ]; do sleep 1; done
 fi
-while [ -e /etc/pacemaker/hold ]; do sleep 1; done
+while [ -e /etc/corosync/hold ]; do sleep 1; done
 while systole daemon; [ $? = 137 ]; do :; done
 exec sleep 10000";
 
@@ -247,14 +247,14 @@ impl<'a> Life<'a> {
         let other = site.cluster().another(&[old]);
         site.settle(old, self.members.len());
         // The fence switches the host on again. If it rejoined before the promotion, it could win that.
-        site.must(old, "touch /etc/pacemaker/hold");
+        site.must(old, "touch /etc/corosync/hold");
         site.cluster().power_off(old).unwrap();
         site.wait("another node is the primary", || {
             let mut others = self.members.iter().filter(|node| *node != old);
             others.any(|node| site.run(node, &self.service.is_primary).is_ok())
         });
         let release = || {
-            site.wait("the host is up", || site.run(old, "rm -f /etc/pacemaker/hold").is_ok());
+            site.wait("the host is up", || site.run(old, "rm -f /etc/corosync/hold").is_ok());
         };
         let is_held = self.service.is_repaired_offline;
         if !is_held {

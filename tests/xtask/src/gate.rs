@@ -17,9 +17,11 @@ use crate::{PROFILE, built, cargo, in_repository, root, run};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 4] = [
+const SCRIPTS: [&str; 6] = [
     ".ci/run",
     "crm/stored/fixtures/record.sh",
+    "tests/chaos/agents/fabric.sh",
+    "tests/lab/guests/drbd.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
 ];
