@@ -82,7 +82,7 @@ impl Postgresql {
         su postgres -c '{PROGRAMS}/pg_ctl -D {DATA} -w -m fast stop'"
         );
         cluster.sh(node, &script)?;
-        // The others start with copies of the folder, which is complete after a shutdown.
+        // The others start with copies of the directory, which is complete after a shutdown.
         let from = cluster.disk(node, Path::new(HOME))?;
         for node in &cluster.nodes()[1..] {
             let to = cluster.disk(node, Path::new(HOME))?;
