@@ -504,7 +504,9 @@ impl World {
         let watchdog = self.workload.has_watchdogs().then_some(watchdog::WITHIN);
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
-        self.host(id).power = true;
+        if !std::mem::replace(&mut self.host(id).power, true) {
+            self.host(id).powered_at = Some(now);
+        }
         let stays_down = self.recorder.as_ref().is_some_and(|recorder| recorder.down.contains(&id));
         if self.hosts[&id].daemon.is_some() || stays_down {
             return;

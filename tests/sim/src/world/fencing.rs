@@ -127,7 +127,9 @@ impl World {
         let daemon = self.hosts[&by].daemon.as_ref().filter(|_| host.daemon.is_some() && !bad);
         let since = daemon.and_then(|daemon| daemon.absences.since(target));
         let noticed = Duration::from_secs(2) + self.network.tolerated;
-        let is_cut = |since| host.cut_at.is_some_and(|at| at + noticed > since);
+        // A witness can delay the view, so a host may have been off for longer by then.
+        let was_off = |since| host.powered_at.is_some_and(|at| at > since);
+        let is_cut = |since| host.cut_at.is_some_and(|at| at + noticed > since) || was_off(since);
         let Some(since) = since.filter(|since| !is_cut(*since)) else { return };
         let waited = self.now.since(since);
         // A node without a configured name counts as absent until it has told it, and absences add up.

@@ -100,6 +100,8 @@ pub(crate) struct Host {
     pub(crate) fed_at: Option<Instant>,
     /// When it has lost its power last.
     pub(crate) cut_at: Option<Instant>,
+    /// When it was last switched on again.
+    pub(crate) powered_at: Option<Instant>,
     /// When it has last told each node that nobody listens on the port.
     pub(crate) answered: BTreeMap<NodeId, Instant>,
     pub(crate) disk: Disk,
@@ -149,6 +151,7 @@ impl Host {
             power: true,
             outages: 0,
             cut_at: None,
+            powered_at: None,
             fed_at: None,
             answered: BTreeMap::new(),
             disk,
