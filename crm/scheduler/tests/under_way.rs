@@ -499,6 +499,25 @@ fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
     assert!(forgets("param db other=1"), "it may be due to the former parameters");
 }
 
+/// The agent may have moved the resource before it failed.
+#[test]
+fn the_target_of_a_failed_migration_is_stopped_even_after_the_source() {
+    for (source, target) in [("a", "b"), ("b", "a")] {
+        let doc = small::cib(&format!(
+            "node a\nnode b\nprimitive vm allow-migrate=true\nlocation home vm {source} 10\n\
+             history vm {target} stop 0 age=100\nunknown vm {target}\n\
+             history vm {source} migrate_to 0 rc=1 age=50 id=vm_last_failure_0 \
+             migrate_source={source} migrate_target={target}\nhistory vm {source} stop 0 age=40"
+        ));
+        let flags = PlanFlags::to_carry_out();
+        let plan = schedule(&doc.into(), Time::from_epoch(small::NOW), flags, 1).transition;
+        let find = |key: &str| plan.synapses.iter().find(|s| s.action.key == key).expect(key);
+        let (stop, start) = (find("vm_stop_0"), find("vm_start_0"));
+        assert_eq!(stop.action.on_node.as_deref(), Some(target));
+        assert!(start.inputs.contains(&stop.action.id), "{start:?}");
+    }
+}
+
 /// DRBD's fence handler changes the configuration during the promotion.
 #[test]
 fn a_start_waits_for_a_pending_promotion_and_its_notifications_in_any_order_of_elements() {

@@ -201,6 +201,12 @@ impl Status {
         if saved_role > self[rsc].orig_role {
             self[rsc].orig_role = saved_role;
         }
+        // After a failed migration and a stop on one of its nodes, it may still run on the other one.
+        let r = &self[rsc];
+        if self.config.under_way && r.orig_role <= Role::Stopped && !r.active.is_empty() {
+            self[rsc].orig_role = Role::Started;
+            self[rsc].set(RscFlags::FAILED | RscFlags::STOP_IF_FAILED);
+        }
         Some(rsc)
     }
 

@@ -418,9 +418,7 @@ impl World {
                 let there = target.filter(|(to, outages)| is_active && up(*to, *outages));
                 let Some((to, _)) = there else { return code::ERROR };
                 self.checker.moved(resource, id, to);
-                if self.on_corosync
-                    && let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left)
-                {
+                if let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left) {
                     daemon.arrived.push(resource.clone());
                 }
                 if resource == MACHINE {

@@ -57,7 +57,7 @@ pub(crate) struct Daemon {
     pub(crate) member: Option<Member>,
     /// It has left the ring, and only stops what runs on its host.
     pub(crate) left: bool,
-    /// Resources that were migrated to its host after that, before Corosync reported the loss.
+    /// Resources that were migrated to its host after that. Only a fence ends these.
     pub(crate) arrived: Vec<String>,
     /// The ring has refused one of its messages.
     pub(crate) has_overflowed: bool,
