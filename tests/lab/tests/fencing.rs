@@ -104,7 +104,7 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     cluster.settle();
     let sh = |script: &str| cluster.sh("node1", script).unwrap();
     sh("stonith_admin --reboot node3 --tag drill --delay 1");
-    let shown = sh("crm_mon -1 -m 3");
+    let shown = sh("crm_mon -1 -m 3 --show-detail");
     let line = "reboot of node3 successful: delegate=node1, client=stonith_admin.drill, \
                 origin=node1, completed='";
     assert!(shown.contains("Fencing History:") && shown.contains(line), "{shown}");
@@ -112,7 +112,7 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     sh("echo none >/run/dummy.status; crm_resource -r dummy -p type -v fail");
     let refused = cluster.sh("node1", "stonith_admin --off node2 || stonith_admin --fence node2");
     assert!(refused.is_err(), "the device does not switch");
-    let shown = sh("crm_mon -1");
+    let shown = sh("crm_mon -1 --show-detail");
     assert!(shown.contains("Failed Fencing Actions:"), "{shown}");
     assert!(shown.contains("turning off of node2 failed ("), "{shown}");
     let shown = sh("crm_mon --output-as xml");
