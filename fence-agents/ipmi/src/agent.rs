@@ -7,14 +7,15 @@
 //! - `method=cycle` succeeds only if the power was seen off: that the BMC accepts a power cycle
 //!   proves nothing.
 //! - Bridging (`target`) is refused, because ignoring it would fence the wrong machine.
-//!
-//! As with `fence_ipmilan`, a reboot succeeds once the host is confirmed off, even if it cannot be
-//! powered on again, because then it is fenced. That failure is reported on standard error.
+//! - A reboot that leaves the host off is not reported as one. It succeeds only under a cluster, for which the
+//!   node is fenced.
 
 mod description;
 mod options;
 
-use fence_agents_power::{Command, Device, Power};
+use std::time::Duration;
+
+use fence_agents_power::{Command, Device, Limit, Power};
 
 use crate::chassis::ChassisControl;
 use crate::client::{ClientConfig, Timing};
@@ -27,15 +28,22 @@ use options::Options;
 /// The names of the agent.
 pub const NAMES: &[&str] = &["fence_ipmilan", "fence_systole_ipmi"];
 
+/// How long a response is waited for under a cluster. A dead BMC should not delay the next fencing level.
+const SILENCE_UNDER_CLUSTER: Duration = Duration::from_secs(5);
+/// The same without a timeout. Over UDP, silence is the only sign of a dead BMC or a lost session, so `ipmitool`
+/// gives up as well, whatever the timeouts of `fence_ipmilan` are.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+
 /// Runs the agent as `name` with the command line `args` (without the name); with no arguments,
 /// options are read from standard input. Returns the exit code: 0 success, 1 failure, and for
 /// the action status 0 on, 2 off.
 pub fn run(name: &str, args: &[String]) -> i32 {
-    fence_agents_power::run(name, args, &AGENT, |given, password| {
+    fence_agents_power::run(name, args, &AGENT, |given, limits, password| {
         let options = Options::read(given)?;
+        let time = |limit: Limit| limit.time(Some(SILENCE_UNDER_CLUSTER)).unwrap_or(SILENCE_MAX);
         let timing = Timing {
-            login_timeout: options.login_timeout,
-            command_timeout: options.shell_timeout,
+            login_timeout: time(limits.login),
+            command_timeout: time(limits.request),
             ..Timing::default()
         };
         let config = ClientConfig {
@@ -87,12 +95,20 @@ impl Device for RemoteBmc {
     }
 
     fn command(&mut self, command: Command) -> Result<(), Error> {
-        let (control, repeatable) = match command {
-            Command::Off => (ChassisControl::PowerDown, true),
-            Command::On => (ChassisControl::PowerUp, true),
-            Command::Cycle => (ChassisControl::PowerCycle, false),
-            Command::Diagnostic => (ChassisControl::Diagnostic, false),
+        let control = match command {
+            Command::Off => ChassisControl::PowerDown,
+            Command::On => ChassisControl::PowerUp,
+            Command::Cycle => ChassisControl::PowerCycle,
+            Command::Diagnostic => ChassisControl::Diagnostic,
         };
-        self.with(repeatable, |connection| connection.chassis_control(control))
+        self.with(command.is_repeatable(), |connection| connection.chassis_control(control))
+    }
+
+    fn system_uuid(&mut self) -> Result<Option<String>, Error> {
+        self.with(true, Connection::system_uuid)
+    }
+
+    fn retry_after(error: &Error, command: Option<Command>) -> Option<Duration> {
+        error.is_busy(command).then_some(Duration::ZERO)
     }
 }

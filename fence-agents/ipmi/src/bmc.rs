@@ -66,6 +66,8 @@ pub enum PowerError {
     Unsupported,
     /// It failed.
     Failed,
+    /// The BMC cannot take it at the moment.
+    Busy,
 }
 
 /// A login in progress.

@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! Opening --response--> Rakp2 --proof--> Rakp4 --proof--> Privilege --granted--> Idle <--> Busy
-//!    |  suite refused: next suite                                                  |
+//!    |  suite refused, or no response: from the start (see `attempts`)             |
 //!    +--------------------------- any error, or timeout --------------------> Ended
 //! ```
 //!
-//! Requests are retransmitted until there is a response or a timeout. Within the session they keep
+//! Within the session, requests are retransmitted until there is a response or a timeout. They keep
 //! their number but get a new sequence number each time (IPMI 2.0 §13.9.2), so that the BMC can
 //! tell a retransmission from a replay.
+
+mod attempts;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,15 +24,20 @@ use crate::rakp::{
 };
 use crate::secret::Secret;
 use crate::wire::{self, Message, Packet, Sealed, payload};
+use attempts::{Attempts, Step};
+
+/// The completion code for a retransmission of a request that the BMC is still working on.
+const DUPLICATE_REQUEST: u8 = 0xcf;
 
 /// Timeouts and retransmission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Time until the first retransmission; it doubles for each further one.
+    /// Time until the first retransmission of a command; it doubles for each further one. A BMC that was slow
+    /// during the login gets more time.
     pub retry_first: Duration,
     /// The maximum time between retransmissions.
     pub retry_max: Duration,
-    /// Time limit of the login.
+    /// Time limit for each step of the login.
     pub login_timeout: Duration,
     /// Time limit of a command.
     pub command_timeout: Duration,
@@ -39,7 +46,7 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Self {
         Self {
-            retry_first: Duration::from_millis(200),
+            retry_first: Duration::from_millis(500),
             retry_max: Duration::from_secs(1),
             login_timeout: Duration::from_secs(5),
             command_timeout: Duration::from_secs(3),
@@ -97,10 +104,12 @@ struct Handshake {
     suite: CipherSuite,
     bmc_session: u32,
     console_random: [u8; 16],
+    /// The BMC has answered Open Session twice, with different ids, and may only remember the second.
+    is_ambiguous: bool,
 }
 
 enum State {
-    Opening { suite_at: usize },
+    Opening,
     Rakp2(Handshake),
     Rakp4 { session: Box<Session>, expected: Vec<u8> },
     Privilege { session: Box<Session>, request: Message },
@@ -115,8 +124,7 @@ struct Pending {
     datagram: Vec<u8>,
     during: &'static str,
     began: Duration,
-    deadline: Duration,
-    resend_at: Duration,
+    sent: Duration,
     interval: Duration,
 }
 
@@ -125,7 +133,7 @@ pub struct Client {
     config: ClientConfig,
     entropy: Box<dyn Entropy + Send>,
     console_session: u32,
-    login_began: Duration,
+    attempts: Attempts,
     state: State,
     pending: Option<Pending>,
     tag: u8,
@@ -140,7 +148,7 @@ impl Client {
     /// If the configuration is not possible with IPMI 2.0.
     pub fn new(
         config: ClientConfig,
-        mut entropy: Box<dyn Entropy + Send>,
+        entropy: Box<dyn Entropy + Send>,
         now: Duration,
     ) -> Result<Self, Error> {
         if config.user.len() > USER_BYTES_MAX {
@@ -154,21 +162,18 @@ impl Client {
         if config.suites.is_empty() {
             return Err(Error::Unusable("no cipher suite is given".into()));
         }
-        let mut number = [0; 4];
-        entropy.fill(&mut number);
         let mut client = Self {
+            attempts: Attempts::new(now, config.timing.login_timeout, &config.suites),
             config,
             entropy,
-            // Zero means "no session".
-            console_session: u32::from_le_bytes(number).max(1),
-            login_began: now,
+            console_session: 0,
             state: State::Ended,
             pending: None,
-            tag: number[0],
+            tag: 0,
             outbox: VecDeque::new(),
             events: VecDeque::new(),
         };
-        client.open(now, 0);
+        client.open(now);
         Ok(client)
     }
 
@@ -184,7 +189,7 @@ impl Client {
 
     /// When to call [`Client::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.pending.as_ref().map(|pending| pending.resend_at.min(pending.deadline))
+        self.pending.as_ref().map(|pending| self.retry_at(pending).min(self.deadline(pending)))
     }
 
     /// Whether a command may be sent.
@@ -201,9 +206,8 @@ impl Client {
             panic!("a command was sent while the session was not idle");
         };
         let request = session.request(net_fn, command, data);
-        let timeout = self.config.timing.command_timeout;
         self.state = State::Busy { session, request };
-        self.begin(now, Vec::new(), "waiting for the response to a command", now + timeout);
+        self.begin(now, Vec::new(), "waiting for the response to a command");
     }
 
     /// Closes the session, without waiting for the response.
@@ -227,44 +231,54 @@ impl Client {
         }
     }
 
-    /// Retransmits the pending request, or gives up.
+    /// Retransmits the pending request, starts the login over, or gives up.
     pub fn handle_timeout(&mut self, now: Duration) {
-        let Some(pending) = &mut self.pending else { return };
-        if now >= pending.deadline {
-            let (during, waited) = (pending.during, now - pending.began);
-            if let State::Opening { suite_at } = self.state
-                && suite_at + 1 < self.config.suites.len()
-            {
-                // Some BMCs ignore suites that they do not support.
-                self.open(now, suite_at + 1);
-                return;
-            }
-            self.fail(Error::NoAnswer { during, waited });
+        let Some(pending) = &self.pending else { return };
+        if now >= self.deadline(pending) {
+            let is_login = !matches!(self.state, State::Busy { .. });
+            let since = if is_login { self.attempts.progressed() } else { pending.began };
+            return self.fail(Error::NoAnswer { during: pending.during, waited: now - since });
+        }
+        if now < self.retry_at(pending) {
             return;
         }
-        if now >= pending.resend_at {
+        let starts_over = match self.state {
+            State::Opening | State::Rakp2(_) => true,
+            // RAKP message 3 is idempotent, and an abandoned session would stay open if its response was lost.
+            State::Rakp4 { .. } => pending.sent > pending.began,
+            _ => false,
+        };
+        if starts_over {
+            self.attempts.unanswered();
+            return self.open(now);
+        }
+        if let Some(pending) = &mut self.pending {
             pending.interval = (pending.interval * 2).min(self.config.timing.retry_max);
-            pending.resend_at = now + pending.interval;
-            self.transmit();
+            pending.sent = now;
+        }
+        self.transmit();
+    }
+
+    fn deadline(&self, pending: &Pending) -> Duration {
+        match self.state {
+            State::Busy { .. } => pending.began + self.config.timing.command_timeout,
+            _ => self.attempts.deadline(),
         }
     }
 
-    fn begin(
-        &mut self,
-        now: Duration,
-        datagram: Vec<u8>,
-        during: &'static str,
-        deadline: Duration,
-    ) {
+    fn retry_at(&self, pending: &Pending) -> Duration {
+        pending.sent
+            + match self.state {
+                State::Privilege { .. } | State::Busy { .. } => {
+                    pending.interval.max(self.attempts.latency * 2)
+                }
+                _ => self.attempts.wait,
+            }
+    }
+
+    fn begin(&mut self, now: Duration, datagram: Vec<u8>, during: &'static str) {
         let interval = self.config.timing.retry_first;
-        self.pending = Some(Pending {
-            datagram,
-            during,
-            began: now,
-            deadline,
-            resend_at: now + interval,
-            interval,
-        });
+        self.pending = Some(Pending { datagram, during, began: now, sent: now, interval });
         self.transmit();
     }
 
@@ -290,32 +304,41 @@ impl Client {
         self.tag
     }
 
-    /// When to give up on a cipher suite: each gets an equal share of the login timeout.
-    fn login_deadline(&self, suite_at: usize) -> Duration {
-        let share = (suite_at + 1) as u32;
-        let total = self.config.suites.len() as u32;
-        self.login_began + self.config.timing.login_timeout * share / total
-    }
-
-    fn open(&mut self, now: Duration, suite_at: usize) {
+    /// Begins an attempt to log in.
+    fn open(&mut self, now: Duration) {
+        let mut number = [0; 4];
+        self.entropy.fill(&mut number);
+        // Zero means "no session".
+        self.console_session = u32::from_le_bytes(number).max(1);
         let request = OpenRequest {
             tag: self.next_tag(),
             privilege: self.config.privilege as u8,
             console_session: self.console_session,
-            algorithms: self.config.suites[suite_at].algorithms(),
+            algorithms: self.attempts.suite().algorithms(),
         };
-        self.state = State::Opening { suite_at };
+        self.state = State::Opening;
+        self.attempts.sent(now, Step::Open, Some(self.tag));
         let datagram = wire::plain(payload::OPEN_REQUEST, &request.to_bytes());
-        self.begin(now, datagram, "opening a session", self.login_deadline(suite_at));
+        self.begin(now, datagram, "opening a session");
     }
 
     fn handle_plain(&mut self, now: Duration, kind: u8, bytes: &[u8]) {
-        match (&self.state, kind) {
-            (State::Opening { suite_at }, payload::OPEN_RESPONSE) => {
-                let suite_at = *suite_at;
+        if let (payload::OPEN_RESPONSE | payload::RAKP_2 | payload::RAKP_4, Some(tag)) =
+            (kind, bytes.first())
+        {
+            self.attempts.heard(now, *tag);
+        }
+        match (&mut self.state, kind) {
+            (State::Opening, payload::OPEN_RESPONSE) => {
                 if let Some(response) = OpenResponse::parse(bytes) {
-                    self.handle_open_response(now, suite_at, &response);
+                    self.handle_open_response(now, &response);
                 }
+            }
+            (State::Rakp2(handshake), payload::OPEN_RESPONSE) => {
+                let own = OpenResponse::parse(bytes)
+                    .filter(|r| r.console_session == self.console_session);
+                let chosen = own.and_then(|response| response.chosen);
+                handshake.is_ambiguous |= chosen.is_some_and(|(id, _)| id != handshake.bmc_session);
             }
             (State::Rakp2(_), payload::RAKP_2) => {
                 if let Some(message) = Rakp2::parse(bytes) {
@@ -331,20 +354,20 @@ impl Client {
         }
     }
 
-    fn handle_open_response(&mut self, now: Duration, suite_at: usize, response: &OpenResponse) {
+    fn handle_open_response(&mut self, now: Duration, response: &OpenResponse) {
         if response.tag != self.tag {
             return;
         }
-        let suite = self.config.suites[suite_at];
+        let suite = self.attempts.suite();
         let Some((bmc_session, algorithms)) = response.chosen else {
-            return self.handle_open_refusal(now, suite_at, response.status);
+            return self.handle_refusal(now, "to open a session", response.status);
         };
         if response.console_session != self.console_session {
             return;
         }
         if algorithms != suite.algorithms() || bmc_session == 0 {
             // The BMC chose a suite that was not offered.
-            return self.handle_open_refusal(now, suite_at, status::NO_MATCHING_SUITE);
+            return self.handle_refusal(now, "to open a session", status::NO_MATCHING_SUITE);
         }
         let mut console_random = [0; 16];
         self.entropy.fill(&mut console_random);
@@ -355,34 +378,52 @@ impl Client {
             role: self.role(),
             user: self.config.user.as_bytes().to_vec(),
         };
-        self.state = State::Rakp2(Handshake { suite, bmc_session, console_random });
+        self.state =
+            State::Rakp2(Handshake { suite, bmc_session, console_random, is_ambiguous: false });
+        self.attempts.sent(now, Step::Rakp1, Some(self.tag));
         let datagram = wire::plain(payload::RAKP_1, &message.to_bytes());
-        let deadline = self.login_began + self.config.timing.login_timeout;
-        self.begin(now, datagram, "logging in (RAKP message 1)", deadline);
+        self.begin(now, datagram, "logging in (RAKP message 1)");
     }
 
-    fn handle_open_refusal(&mut self, now: Duration, suite_at: usize, code: u8) {
-        let is_about_suite = matches!(
-            code,
+    /// A step of the handshake was refused. Any status that is not about the user may be about the suite: each
+    /// suite has its own privilege limit, and some BMCs answer "invalid role" for one that they lack.
+    fn handle_refusal(&mut self, now: Duration, during: &'static str, code: u8) {
+        let user = self.config.user.clone();
+        let (starts_over, error) = match code {
+            status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE => (false, Error::NoFreeSession),
+            status::UNAUTHORIZED_NAME | status::INVALID_NAME_LENGTH => {
+                (false, Error::UnknownUser { user })
+            }
+            // After RAKP message 2 the password is known to be right.
+            status::INVALID_CODE => {
+                let is_proven = matches!(self.state, State::Rakp4 { .. });
+                (is_proven && self.attempts.out_of_step(now), Error::WrongPassword { user })
+            }
+            status::INVALID_SESSION | status::INACTIVE_SESSION => {
+                (self.attempts.out_of_step(now), Error::Refused { during, status: code })
+            }
+            _ => (self.attempts.refused(now, code), self.all_refused(during, code)),
+        };
+        if starts_over { self.open(now) } else { self.fail(error) }
+    }
+
+    /// Why the login has failed if no suite is left.
+    fn all_refused(&self, during: &'static str, last: u8) -> Error {
+        let is_about_role =
+            |code: &u8| matches!(*code, status::INVALID_ROLE | status::UNAUTHORIZED_ROLE);
+        match last {
+            _ if self.attempts.refusals.iter().any(is_about_role) => {
+                Error::privilege(&self.config.user, self.config.privilege)
+            }
             status::INVALID_AUTHENTICATION
-                | status::INVALID_INTEGRITY
-                | status::INVALID_CONFIDENTIALITY
-                | status::NO_MATCHING_SUITE
-        );
-        if is_about_suite && suite_at + 1 < self.config.suites.len() {
-            return self.open(now, suite_at + 1);
-        }
-        self.fail(match code {
-            _ if is_about_suite => {
+            | status::INVALID_INTEGRITY
+            | status::INVALID_CONFIDENTIALITY
+            | status::NO_MATCHING_SUITE => {
                 let numbers = self.config.suites.iter().map(|suite| suite.number().to_string());
                 Error::NoCipherSuite { tried: numbers.collect::<Vec<_>>().join(", ") }
             }
-            status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE => Error::NoFreeSession,
-            status::INVALID_ROLE | status::UNAUTHORIZED_ROLE => {
-                Error::privilege(&self.config.user, self.config.privilege)
-            }
-            _ => Error::Refused { during: "to open a session", status: code },
-        });
+            status => Error::Refused { during, status },
+        }
     }
 
     /// The requested level, with the bit that makes the BMC look the user up by name only.
@@ -395,18 +436,7 @@ impl Client {
             return;
         }
         let Some((bmc_random, bmc_guid, code)) = &message.proof else {
-            let user = self.config.user.clone();
-            return self.fail(match message.status {
-                status::UNAUTHORIZED_NAME | status::INVALID_NAME_LENGTH => {
-                    Error::UnknownUser { user }
-                }
-                status::INVALID_ROLE | status::UNAUTHORIZED_ROLE => {
-                    Error::privilege(&user, self.config.privilege)
-                }
-                status::INVALID_CODE => Error::WrongPassword { user },
-                status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE => Error::NoFreeSession,
-                status => Error::Refused { during: "RAKP message 1", status },
-            });
+            return self.handle_refusal(now, "RAKP message 1", message.status);
         };
         if message.console_session != self.console_session {
             return;
@@ -424,8 +454,8 @@ impl Client {
             role: self.role(),
             user: self.config.user.as_bytes(),
         };
-        let bmc_session = handshake.bmc_session;
-        let proven = same(&exchange.code2(), code);
+        let (bmc_session, is_ambiguous) = (handshake.bmc_session, handshake.is_ambiguous);
+        let proven = begins_with(code, &exchange.code2());
         let reply = Rakp34 {
             tag: self.tag.wrapping_add(1),
             status: if proven { status::OK } else { status::INVALID_CODE },
@@ -445,12 +475,15 @@ impl Client {
         if !proven {
             // Frees the BMC's half-open session.
             self.outbox.push_back(datagram);
+            if is_ambiguous && self.attempts.out_of_step(now) {
+                return self.open(now);
+            }
             return self.fail(Error::WrongPassword { user: self.config.user.clone() });
         }
         self.tag = reply.tag;
         self.state = State::Rakp4 { session, expected };
-        let deadline = self.login_began + self.config.timing.login_timeout;
-        self.begin(now, datagram, "logging in (RAKP message 3)", deadline);
+        self.attempts.sent(now, Step::Rakp3, Some(self.tag));
+        self.begin(now, datagram, "logging in (RAKP message 3)");
     }
 
     fn handle_rakp4(&mut self, now: Duration, message: &Rakp34) {
@@ -459,14 +492,7 @@ impl Client {
         }
         let user = self.config.user.clone();
         if message.status != status::OK {
-            return self.fail(match message.status {
-                status::INVALID_CODE => Error::WrongPassword { user },
-                status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE => Error::NoFreeSession,
-                status::INVALID_ROLE | status::UNAUTHORIZED_ROLE => {
-                    Error::privilege(&user, self.config.privilege)
-                }
-                status => Error::Refused { during: "RAKP message 3", status },
-            });
+            return self.handle_refusal(now, "RAKP message 3", message.status);
         }
         if message.session != self.console_session {
             return;
@@ -476,15 +502,15 @@ impl Client {
         else {
             return;
         };
-        if !same(&expected, &message.code) {
+        if !begins_with(&message.code, &expected) {
             // The password was right in message 2, so the BMC key is wrong.
             return self.fail(Error::WrongPassword { user });
         }
         let level = [self.config.privilege as u8];
         let request = session.request(code::NET_FN_APP, code::SET_SESSION_PRIVILEGE, &level);
         self.state = State::Privilege { session, request };
-        let deadline = self.login_began + self.config.timing.login_timeout;
-        self.begin(now, Vec::new(), "setting the privilege level", deadline);
+        self.attempts.sent(now, Step::Privilege, None);
+        self.begin(now, Vec::new(), "setting the privilege level");
     }
 
     fn handle_sealed(&mut self, _now: Duration, sealed: &Sealed<'_>) {
@@ -501,11 +527,14 @@ impl Client {
         if !session.window.accept(sealed.sequence) {
             return;
         }
-        let Some(answer) = Message::parse(&bytes) else { return };
+        let Some(answer) = Message::parse_signed(&bytes) else { return };
         let belongs = answer.net_fn == request.net_fn | 1
             && answer.number == request.number
             && answer.command == request.command;
         let (true, Some((code, data))) = (belongs, answer.data.split_first()) else { return };
+        if *code == DUPLICATE_REQUEST {
+            return;
+        }
         self.pending = None;
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Privilege { session, .. } => self.handle_privilege(session, *code, data),
@@ -538,6 +567,11 @@ impl Client {
             }
         }
     }
+}
+
+/// Whether an authentication code is the expected one. Some BMCs pad it.
+fn begins_with(code: &[u8], expected: &[u8]) -> bool {
+    code.get(..expected.len()).is_some_and(|code| same(expected, code))
 }
 
 impl Session {

@@ -139,6 +139,23 @@ impl Connection {
         ChassisStatus::parse(&data).ok_or(Error::Malformed { command: NAME })
     }
 
+    /// The UUID of the host, as text; `None` if the BMC does not support the command (IPMI 2.0 §22.14). The
+    /// bytes are taken to be in the order of SMBIOS, as with most BMCs.
+    pub fn system_uuid(&mut self) -> Result<Option<String>, Error> {
+        const NAME: &str = "Get System GUID";
+        let data = match self.command(NAME, code::NET_FN_APP, code::GET_SYSTEM_GUID, &[]) {
+            Err(Error::Completion { code: 0xc1, .. }) => return Ok(None),
+            data => data?,
+        };
+        let guid: &[u8; 16] = data.first_chunk().ok_or(Error::Malformed { command: NAME })?;
+        let groups: [&[usize]; 5] =
+            [&[3, 2, 1, 0], &[5, 4], &[7, 6], &[8, 9], &[10, 11, 12, 13, 14, 15]];
+        let hex = |group: &[usize]| {
+            group.iter().map(|at| format!("{:02x}", guid[*at])).collect::<String>()
+        };
+        Ok(Some(groups.map(hex).join("-")))
+    }
+
     /// Switches the power. Success means that the BMC accepted the command, not that the state has
     /// changed: read the state to find out.
     pub fn chassis_control(&mut self, control: ChassisControl) -> Result<(), Error> {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use fence_agents_power::Command;
+
 use crate::rakp::Privilege;
 
 /// Why the communication with a BMC failed.
@@ -89,7 +91,22 @@ pub enum Error {
 impl Error {
     /// Whether logging in again might help.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, Self::NoAnswer { .. } | Self::Closed | Self::NoFreeSession)
+        matches!(self, Self::NoAnswer { .. } | Self::Closed)
+    }
+
+    /// Whether the same request may succeed a moment later, and can be repeated. `command` is `None` for a request
+    /// that only reads.
+    pub(crate) fn is_busy(&self, command: Option<Command>) -> bool {
+        match self {
+            Self::NoFreeSession | Self::Completion { code: 0xc0 | 0xc4 | 0xd2, .. } => true,
+            // The command may have been carried out.
+            Self::Completion { code: 0xc3 | 0xce, .. } => {
+                command.is_none_or(Command::is_repeatable)
+            }
+            // The host is still being switched.
+            Self::Completion { code: 0xd5, .. } => command.is_some_and(Command::is_repeatable),
+            _ => false,
+        }
     }
 
     pub(crate) fn privilege(user: &str, wanted: Privilege) -> Self {

@@ -18,6 +18,7 @@ pub(crate) mod status {
     pub(crate) const INVALID_SESSION: u8 = 0x02;
     pub(crate) const INVALID_AUTHENTICATION: u8 = 0x04;
     pub(crate) const INVALID_INTEGRITY: u8 = 0x05;
+    pub(crate) const INACTIVE_SESSION: u8 = 0x08;
     pub(crate) const INVALID_ROLE: u8 = 0x09;
     pub(crate) const UNAUTHORIZED_ROLE: u8 = 0x0a;
     pub(crate) const NO_RESOURCES_AT_ROLE: u8 = 0x0b;

@@ -203,9 +203,14 @@ impl Message {
     /// `None` if it is too short or a checksum is wrong.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let (head, rest) = bytes.split_at_checked(3)?;
+        Self::parse_signed(bytes).filter(|_| checksum(head) == 0 && checksum(rest) == 0)
+    }
+
+    /// Ignores the checksums, which some BMCs get wrong. They are redundant in a message with a valid signature.
+    pub(crate) fn parse_signed(bytes: &[u8]) -> Option<Self> {
+        let (head, rest) = bytes.split_at_checked(3)?;
         let [_from, number, command, data @ .., _sum] = rest else { return None };
-        let sums_fit = checksum(head) == 0 && checksum(rest) == 0;
-        sums_fit.then(|| Self {
+        Some(Self {
             net_fn: head[1] >> 2,
             number: number >> 2,
             command: *command,

@@ -76,6 +76,25 @@ fn faulty_bmcs_confirm_nothing() {
 }
 
 #[test]
+fn a_busy_bmc_is_retried_and_zero_is_no_timeout() {
+    let switch = Switch::default();
+    switch.set(true);
+    switch.be_busy(3);
+    let bmc = bmc(SUITES, &switch);
+    let options = lines(&bmc, "ADMIN", "secret");
+    let (code, _, err) =
+        agent(&format!("{options}login_timeout=0\nshell_timeout=0\npower_timeout=0\naction=off"));
+    assert_eq!((code, switch.log()), (0, vec!["power off"]), "{err}");
+}
+
+#[test]
+fn the_system_uuid_is_printed_as_linux_shows_it() {
+    let bmc = bmc(SUITES, &Switch::default());
+    let (_, out, err) = agent(&format!("{}action=system-uuid", lines(&bmc, "ADMIN", "secret")));
+    assert_eq!(out, "33221100-5544-7766-8899-aabbccddeeff\n", "{err}");
+}
+
+#[test]
 fn a_password_script_is_run() {
     let switch = Switch::default();
     let bmc = bmc(SUITES, &switch);

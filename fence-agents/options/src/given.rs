@@ -32,7 +32,8 @@ impl Given {
     }
 
     /// From standard input: `name=value` lines. Unknown names only cause a warning, because
-    /// clusters pass options of their own.
+    /// clusters pass options of their own. As with the package fence-agents, `-` and `_` in a name are
+    /// the same, and double quotes around a value are removed.
     pub fn from_lines(specs: &'static [Spec], input: &str) -> Given {
         let mut given = Given { specs, values: Vec::new(), warnings: Vec::new() };
         for line in input.lines() {
@@ -45,9 +46,12 @@ impl Given {
                 "option" => "action",
                 name => name,
             };
-            let spec = specs.iter().find(|s| s.name == name || s.old_name == Some(name));
+            let is_name = |known: &str| known.replace('-', "_") == name.replace('-', "_");
+            let spec = specs.iter().find(|s| is_name(s.name) || s.old_name.is_some_and(is_name));
+            let value = value.trim();
+            let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
             match spec {
-                Some(spec) => given.add(spec, value.trim()),
+                Some(spec) => given.add(spec, unquoted.unwrap_or(value)),
                 // The cluster passes the host's name this way.
                 None if name == "nodename" => {}
                 // Without the value, which may be a password.
@@ -116,6 +120,19 @@ impl Given {
         given.map(|(_, value)| value.as_str()).or_else(default)
     }
 
+    /// Whether an option is given. Defaults do not count.
+    pub fn is_set(&self, name: &str) -> bool {
+        self.values.iter().any(|(spec, _)| spec.name == name)
+    }
+
+    /// The option `action` in lower case, with OCF's `meta-data` as `metadata`.
+    pub fn action(&self) -> String {
+        match self.text("action").unwrap_or_default().to_ascii_lowercase() {
+            action if action == "meta-data" => "metadata".to_owned(),
+            action => action,
+        }
+    }
+
     /// Whether a switch is on. Defaults do not count.
     pub fn is_on(&self, name: &str) -> bool {
         let given = self.values.iter().rev().find(|(spec, _)| spec.name == name);
@@ -146,4 +163,28 @@ impl Given {
 
 fn following<'a>(args: &mut impl Iterator<Item = &'a String>, of: &str) -> Result<&'a str, String> {
     args.next().map(String::as_str).ok_or_else(|| format!("option {of} needs a value"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Kind, spec};
+
+    const SPECS: &[Spec] = &[
+        spec("action", None, "action", "action", Kind::Text, Some("reboot"), ""),
+        spec("ssl_insecure", None, "ssl-insecure", "", Kind::Switch, None, ""),
+        spec("password", None, "password", "password", Kind::Text, None, ""),
+    ];
+
+    #[test]
+    fn standard_input_is_read_as_by_the_package_fence_agents() {
+        let given = Given::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
+        assert_eq!((given.action().as_str(), given.text("password")), ("off", Some("a \"b")));
+        assert!(given.is_on("ssl_insecure") && given.warnings().is_empty());
+        for password in ["\"", "\"a", "a\"", "'a'"] {
+            let given = Given::from_lines(SPECS, &format!("password={password}"));
+            assert_eq!(given.text("password"), Some(password));
+        }
+        assert_eq!(Given::from_lines(SPECS, "action=meta-data").action(), "metadata");
+    }
 }

@@ -8,10 +8,12 @@
 
 #![forbid(unsafe_code)]
 
+mod limits;
 mod run;
 mod settings;
 mod switching;
 
+pub use limits::{Limit, Limits};
 pub use run::run;
 pub use settings::{ACTIONS, Password, SPECS};
 pub use switching::{Command, Device, Power};

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use fence_agents_options::{Agent, Given, metadata, usage};
 
+use crate::limits::{Caller, Limits};
 use crate::settings::{Action, Password, Settings, password};
-use crate::switching::{Clock, Device, Done, Failure, Fencing, Power};
+use crate::switching::{Device, Done, Failure, Fencing, Power, Runtime};
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;
@@ -21,16 +22,18 @@ pub fn run<D: Device>(
     name: &str,
     args: &[String],
     agent: &Agent,
-    device: impl FnOnce(&Given, Password) -> Result<D, String>,
+    device: impl FnOnce(&Given, Limits, Password) -> Result<D, String>,
 ) -> i32 {
+    let caller = Caller::new(name, std::env::var("PCMK_service").ok().as_deref());
     let mut is_quiet = false;
     let result = Given::read(agent.specs, args).and_then(|given| {
         is_quiet = given.is_on("quiet");
         let idle = given.idle().map(|option| format!("{option} has no effect on this agent"));
-        for warning in given.warnings().iter().cloned().chain(idle).filter(|_| !is_quiet) {
+        let warnings = given.warnings().iter().cloned().chain(idle).chain(caller.warnings(&given));
+        for warning in warnings.filter(|_| !is_quiet) {
             eprintln!("{name}: {warning}");
         }
-        act(name, &given, agent, device)
+        act(name, &given, caller, agent, device)
     });
     result.unwrap_or_else(|reason| {
         if !is_quiet {
@@ -44,20 +47,22 @@ pub fn run<D: Device>(
 fn act<D: Device>(
     name: &str,
     given: &Given,
+    caller: Caller,
     agent: &Agent,
-    device: impl FnOnce(&Given, Password) -> Result<D, String>,
+    device: impl FnOnce(&Given, Limits, Password) -> Result<D, String>,
 ) -> Result<i32, String> {
-    let settings = Settings::read(given)?;
+    let settings = Settings::read(given, caller)?;
     match settings.action {
         Action::Help => print(&usage(name, agent)),
         Action::Version => print(&format!("{name} {}", env!("CARGO_PKG_VERSION"))),
         Action::Metadata => print(&metadata(name, agent)),
-        Action::ValidateAll => _ = device(given, Password::default())?,
+        Action::ValidateAll => _ = device(given, settings.limits, Password::default())?,
         // Which hosts it can switch is up to the configuration.
         Action::List => print("N/A"),
         _ => {
-            let device = device(given, password(given)?)?;
-            return fence(&settings, device).map_err(|failure| failure.to_string());
+            let device = device(given, settings.limits, password(given)?)?;
+            let runtime = Process { began: Instant::now(), is_quiet: given.is_on("quiet") };
+            return fence(&settings, device, runtime).map_err(|failure| failure.to_string());
         }
     }
     Ok(SUCCESS)
@@ -68,16 +73,20 @@ fn print(text: &str) {
     let _ = writeln!(stdout(), "{text}");
 }
 
-fn fence<D: Device>(settings: &Settings, device: D) -> Result<i32, Failure<D::Error>> {
+fn fence<D: Device>(
+    settings: &Settings,
+    device: D,
+    runtime: Process,
+) -> Result<i32, Failure<D::Error>> {
     let mut fencing = Fencing {
         device,
-        clock: SystemClock(Instant::now()),
-        power_timeout: settings.power_timeout,
+        runtime,
+        power_timeout: settings.limits.power,
         power_wait: settings.power_wait,
         status_sleep: settings.status_sleep,
         retry_on: settings.retry_on,
     };
-    if !matches!(settings.action, Action::Status | Action::Monitor) {
+    if matches!(settings.action, Action::Off | Action::Reboot) {
         sleep(settings.delay);
     }
     let done = match settings.action {
@@ -86,8 +95,10 @@ fn fence<D: Device>(settings: &Settings, device: D) -> Result<i32, Failure<D::Er
         Action::Reboot if settings.cycle => fencing.cycle()?,
         Action::Reboot => fencing.reboot()?,
         Action::Diag => fencing.diagnostic()?,
-        Action::Monitor => {
-            return fencing.device.check().map(|()| SUCCESS).map_err(Failure::Device);
+        Action::Monitor => return fencing.read(D::check).map(|()| SUCCESS),
+        Action::SystemUuid => {
+            print(fencing.read(D::system_uuid)?.as_deref().unwrap_or("N/A"));
+            return Ok(SUCCESS);
         }
         _ => {
             let is_off = fencing.power()? == Power::Off;
@@ -102,22 +113,36 @@ fn fence<D: Device>(settings: &Settings, device: D) -> Result<i32, Failure<D::Er
         Done::Off => "Success: Powered OFF",
         Done::Rebooted => "Success: Rebooted",
         Done::OffButNotOn(failure) => {
-            eprintln!("The host is off, but could not be powered on again: {failure}");
-            "Success: Rebooted"
+            let failure = Failure::LeftOff(Box::new(failure));
+            if settings.caller == Caller::User {
+                return Err(failure);
+            }
+            // The node is fenced. A cluster would take a failure to mean that it may still run.
+            fencing.runtime.warn(&failure.to_string());
+            "Success: Powered OFF"
         }
         Done::Interrupted => "Success: Diagnostic interrupt sent",
     });
     Ok(SUCCESS)
 }
 
-struct SystemClock(Instant);
+struct Process {
+    began: Instant,
+    is_quiet: bool,
+}
 
-impl Clock for SystemClock {
+impl Runtime for Process {
     fn now(&self) -> Duration {
-        self.0.elapsed()
+        self.began.elapsed()
     }
 
     fn sleep(&self, time: Duration) {
         sleep(time);
+    }
+
+    fn warn(&self, text: &str) {
+        if !self.is_quiet {
+            eprintln!("{text:.1000}");
+        }
     }
 }

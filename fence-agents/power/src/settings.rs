@@ -1,11 +1,14 @@
 //! Options that all of these agents have.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
 use fence_agents_options::{Given, Spec, spec};
 use zeroize::Zeroizing;
+
+use crate::limits::{Caller, Limits};
 
 /// A password, which is wiped when it is dropped.
 pub type Password = Zeroizing<Vec<u8>>;
@@ -25,7 +28,7 @@ pub const SPECS: [Spec; 20] = [
         "script",
         Text,
         None,
-        "Program that prints the password",
+        "Shell command that prints the password",
     )
     .formerly("passwd_script"),
     spec("port_as_ip", None, "port-as-ip", "", Switch, None, "The plug is the BMC's address"),
@@ -36,7 +39,7 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("5"),
-        "Time limit of the login",
+        "Time limit for each step of the login; 0 for none",
     ),
     spec(
         "power_timeout",
@@ -45,7 +48,7 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("20"),
-        "Time limit for the power state to change after a command",
+        "Time limit for the power state to change, and for retries while the BMC is busy; 0 for none",
     ),
     spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Pause after a command"),
     spec(
@@ -55,7 +58,7 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("0.1"),
-        "Interval at which the power state is polled",
+        "First interval at which the power state is polled; it grows to 1 s",
     ),
     spec(
         "retry_on",
@@ -74,7 +77,15 @@ pub const SPECS: [Spec; 20] = [
     spec("verbose_level", None, "verbose-level", "level", Integer, None, "Ignored"),
     spec("debug_file", Some('D'), "debug-file", "file", Text, None, "Ignored").formerly("debug"),
     spec("plug_separator", None, "plug-separator", "char", Text, Some(","), "Ignored"),
-    spec("disable_timeout", None, "disable-timeout", "true/false", Text, None, "Ignored"),
+    spec(
+        "disable_timeout",
+        None,
+        "disable-timeout",
+        "true/false",
+        Text,
+        None,
+        "Lift login_timeout, shell_timeout and power_timeout. By default, a cluster's own timeout replaces them",
+    ),
 ];
 
 /// The actions, as the metadata has them.
@@ -90,6 +101,7 @@ pub const ACTIONS: &[&str] = &[
     "name=\"manpage\"",
     "name=\"validate-all\"",
     "name=\"diag\"",
+    "name=\"system-uuid\"",
 ];
 
 /// What to do.
@@ -104,6 +116,7 @@ pub(crate) enum Action {
     Metadata,
     ValidateAll,
     Diag,
+    SystemUuid,
     Help,
     Version,
 }
@@ -120,6 +133,7 @@ impl Action {
             "metadata" => Self::Metadata,
             "validate-all" => Self::ValidateAll,
             "diag" => Self::Diag,
+            "system-uuid" => Self::SystemUuid,
             "manpage" => Self::Help,
             _ => return None,
         })
@@ -131,7 +145,8 @@ impl Action {
 pub(crate) struct Settings {
     pub(crate) action: Action,
     pub(crate) cycle: bool,
-    pub(crate) power_timeout: Duration,
+    pub(crate) caller: Caller,
+    pub(crate) limits: Limits,
     pub(crate) power_wait: Duration,
     pub(crate) status_sleep: Duration,
     pub(crate) delay: Duration,
@@ -139,16 +154,16 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn read(given: &Given) -> Result<Self, String> {
+    pub(crate) fn read(given: &Given, caller: Caller) -> Result<Self, String> {
         let (text, seconds) = (|name| given.text(name).unwrap_or_default(), |n| given.seconds(n));
-        let action = match Action::from_name(text("action")) {
+        let action = match Action::from_name(&given.action()) {
             _ if given.is_on("help") => Action::Help,
             _ if given.is_on("version") => Action::Version,
             Some(action) => action,
             None => return Err(format!("unknown action \"{}\"", text("action"))),
         };
         // Only some agents have this option.
-        let cycle = match given.text("method") {
+        let cycle = match given.text("method").map(str::to_ascii_lowercase).as_deref() {
             None | Some("onoff") => false,
             Some("cycle") => true,
             Some(method) => return Err(format!("unknown method \"{method}\"")),
@@ -157,7 +172,8 @@ impl Settings {
         Ok(Self {
             action,
             cycle,
-            power_timeout: seconds("power_timeout")?,
+            caller,
+            limits: Limits::read(given, caller)?,
             power_wait: seconds("power_wait")?,
             status_sleep: seconds("stonith_status_sleep")?,
             delay: seconds("delay")?,
@@ -173,7 +189,16 @@ pub(crate) fn password(given: &Given) -> Result<Password, String> {
     let Some(script) = given.text("password_script") else {
         return Ok(Zeroizing::new(given.text("password").unwrap_or_default().as_bytes().to_vec()));
     };
-    let output = Command::new(script)
+    // The path of a program may contain spaces.
+    let is_path = script.contains('/') && Path::new(script).is_file();
+    let mut command = Command::new(if is_path { script } else { "/bin/sh" });
+    if !is_path {
+        command.args(["-c", script]);
+    }
+    // Arguments may be secret.
+    let script =
+        if is_path { script } else { script.split_whitespace().next().unwrap_or_default() };
+    let output = command
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()
@@ -191,15 +216,28 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Settings, String> {
-        Settings::read(&Given::from_lines(&SPECS, text))
+        Settings::read(&Given::from_lines(&SPECS, text), Caller::User)
     }
 
     #[test]
     fn by_default_a_host_is_rebooted_by_off_and_on() {
         let settings = read("ip=x").unwrap();
         assert_eq!((settings.action, settings.cycle), (Action::Reboot, false));
-        assert_eq!(settings.power_timeout, Duration::from_secs(20));
+        assert_eq!(settings.limits.power.time(None), Some(Duration::from_secs(20)));
         assert_eq!(settings.power_wait, Duration::ZERO);
+    }
+
+    #[test]
+    fn a_password_script_is_a_shell_command() {
+        let run = |script: &str| {
+            password(&Given::from_lines(&SPECS, &format!("password_script={script}")))
+        };
+        assert_eq!(*run("echo 'a  b' | tr a c").unwrap(), b"c  b");
+        let error = run("false hunter2").unwrap_err();
+        assert!(
+            error.contains("password_script false failed") && !error.contains("hunter2"),
+            "{error}"
+        );
     }
 
     #[test]

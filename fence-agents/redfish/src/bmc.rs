@@ -1,12 +1,14 @@
 //! A BMC as a device that switches the power of one system.
 
-use fence_agents_power::{Command, Device, Power};
+use std::time::Duration;
+
+use fence_agents_power::{Command, Device, Limits, Power};
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::options::Options;
-use crate::system::{choose, link, power, reset};
+use crate::system::{choose, link, only_physical, power, reset, uuid};
 
 /// The system behind a BMC.
 pub(crate) struct Bmc {
@@ -21,8 +23,8 @@ pub(crate) struct Bmc {
 
 impl Bmc {
     /// Does not connect yet.
-    pub(crate) fn new(options: Options, password: &[u8]) -> Result<Bmc, String> {
-        let client = Client::new(&options, password)?;
+    pub(crate) fn new(options: Options, limits: Limits, password: &[u8]) -> Result<Bmc, String> {
+        let client = Client::new(&options, limits, password)?;
         let Options { root, system, plug, is_mapped, .. } = options;
         Ok(Bmc { client, root, system, plug, is_mapped })
     }
@@ -34,7 +36,13 @@ impl Bmc {
         let root = self.client.get(&self.root)?;
         let usual = || format!("{}/Systems", self.root.trim_end_matches('/'));
         let systems = link(&root, "Systems").map_or_else(usual, str::to_owned);
-        let uri = choose(&self.client.get(&systems)?, self.plug.as_deref(), self.is_mapped)?;
+        let systems = self.client.get(&systems)?;
+        let uri = match choose(&systems, self.plug.as_deref(), self.is_mapped) {
+            Err(unclear @ Error::Unclear { .. }) if !self.is_mapped => {
+                only_physical(&systems, |uri| self.client.get(uri))?.ok_or(unclear)?
+            }
+            chosen => chosen?,
+        };
         self.system = Some(uri.clone());
         Ok(uri)
     }
@@ -64,7 +72,14 @@ impl Device for Bmc {
     fn command(&mut self, command: Command) -> Result<(), Error> {
         let (uri, system) = self.read()?;
         let (target, name) = reset(&uri, &system, command)?;
-        let repeatable = matches!(command, Command::Off | Command::On);
-        self.client.post(&target, &json!({"ResetType": name}), repeatable)
+        self.client.post(&target, &json!({"ResetType": name}), command.is_repeatable())
+    }
+
+    fn system_uuid(&mut self) -> Result<Option<String>, Error> {
+        Ok(uuid(&self.read()?.1))
+    }
+
+    fn retry_after(error: &Error, command: Option<Command>) -> Option<Duration> {
+        error.retry_after(command)
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use fence_agents_power::Limits;
 use rustls::CertificateError;
 use rustls::crypto::{CryptoProvider, ring};
 use serde_json::{Value, json};
@@ -24,10 +25,23 @@ use crate::options::Options;
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// How often a request may be redirected.
 const REDIRECTS_MAX: u32 = 3;
-/// How often a request is made if the BMC is busy.
+/// How often a request is made if the BMC closes the connection.
 const ATTEMPTS: u32 = 3;
 /// The pause in between.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The time limit of a connection under a cluster, so that a dead BMC does not delay the next fencing level for
+/// the cluster's whole timeout.
+const CONNECT_UNDER_CLUSTER: Duration = Duration::from_secs(15);
+/// The time limit of the logout, on which the result does not depend.
+const LOGOUT_TIME: Duration = Duration::from_secs(3);
+/// Ends of message ids that mean "not now", even with status 400: those of iDRAC and iLO, and the standard ones.
+const TEMPORARY: [&str; 5] = [
+    "SYS518",
+    "InvalidOperationForSystemState",
+    "ResourceInUse",
+    "ResourceInStandby",
+    "ServiceTemporarilyUnavailable",
+];
 /// The most characters of the BMC's own message that an error contains.
 const MESSAGE_MAX: usize = 200;
 /// Where distributions keep the certificates that they trust.
@@ -57,7 +71,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(options: &Options, password: &[u8]) -> Result<Client, String> {
+    pub(crate) fn new(
+        options: &Options,
+        limits: Limits,
+        password: &[u8],
+    ) -> Result<Client, String> {
         let password = std::str::from_utf8(password)
             .map_err(|_| "the password is not valid UTF-8, which Redfish needs".to_owned())?;
         let mut tls = TlsConfig::builder()
@@ -66,6 +84,10 @@ impl Client {
         if !options.insecure {
             tls = tls.root_certs(RootCerts::new_with_certs(&trusted()));
         }
+        let connect = limits.login.time(Some(CONNECT_UNDER_CLUSTER));
+        let request = limits.request.time(None);
+        let whole = connect.zip(request).map(|(connect, request)| connect + request);
+        let answer = request.filter(|_| whole.is_none());
         let config = Agent::config_builder()
             .tls_config(tls.build())
             .https_only(true)
@@ -74,8 +96,10 @@ impl Client {
             .max_redirects(0)
             .max_redirects_will_error(false)
             .http_status_as_error(false)
-            .timeout_connect(Some(options.login_timeout))
-            .timeout_global(Some(options.login_timeout + options.request_timeout))
+            .timeout_connect(connect)
+            .timeout_global(whole)
+            .timeout_recv_response(answer)
+            .timeout_recv_body(answer)
             .build();
         let Options { username, port, root, .. } = options;
         let ip = match options.ip.parse() {
@@ -104,13 +128,13 @@ impl Client {
         })
     }
 
-    /// Has the BMC carry out an action; several times if it is busy, unless that would do harm.
+    /// Has the BMC carry out an action; several times if it closes the connection, unless that would do harm.
     pub(crate) fn post(&mut self, uri: &str, body: &Value, repeatable: bool) -> Result<(), Error> {
         let attempts = if repeatable { ATTEMPTS } else { 1 };
         self.ask(&Method::POST, uri, Some(body), attempts).map(|_| ())
     }
 
-    /// Makes a request until it is accepted. If basic authentication is not, it logs in.
+    /// Makes a request. It logs in if basic authentication is not accepted, or if the session has expired.
     fn ask(
         &mut self,
         method: &Method,
@@ -119,7 +143,7 @@ impl Client {
         attempts: u32,
     ) -> Result<Answer, Error> {
         let request = format!("{method} {uri}");
-        let mut attempt = 1;
+        let (mut attempt, mut has_logged_in) = (1, false);
         loop {
             let answer = match self.send(method, uri, body) {
                 Err(Error::Closed { .. }) if attempt < attempts => None,
@@ -129,16 +153,15 @@ impl Client {
                 Some(answer) if (200..=299).contains(&answer.status) => return Ok(answer),
                 Some(answer)
                     if answer.status == 401
-                        && matches!(self.login, Login::Basic(_))
-                        && !answer.knows_basic() =>
+                        && !has_logged_in
+                        && (matches!(self.login, Login::Session(..)) || !answer.knows_basic()) =>
                 {
                     self.log_in()?;
+                    has_logged_in = true;
                     continue;
                 }
-                Some(answer) if !(answer.is_busy() && attempt < attempts) => {
-                    return Err(self.refusal(request, uri, &answer));
-                }
-                _ => {}
+                Some(answer) => return Err(self.refusal(request, uri, &answer)),
+                None => {}
             }
             attempt += 1;
             sleep(PAUSE);
@@ -150,10 +173,7 @@ impl Client {
             401 => Error::WrongPassword { user: self.user.clone() },
             403 => Error::Forbidden { user: self.user.clone(), request },
             404 => Error::NotFound { path: uri.to_owned() },
-            status => {
-                let message = answer.message().map(|text| format!(": {text}")).unwrap_or_default();
-                Error::Refused { request, status, message }
-            }
+            _ => answer.refusal(request, answer.message()),
         }
     }
 
@@ -172,11 +192,14 @@ impl Client {
                 self.login = Login::Session(Zeroizing::new(token.to_owned()), session);
                 Ok(())
             }
-            (400 | 401 | 403, _) => Err(Error::WrongPassword { user: self.user.clone() }),
-            (status, _) => {
-                let message = ": it allows neither basic authentication nor sessions".to_owned();
-                Err(Error::Refused { request: format!("POST {uri}"), status, message })
+            (400 | 401 | 403, _) if !answer.is_temporary() => {
+                Err(Error::WrongPassword { user: self.user.clone() })
             }
+            (200..=299 | 404 | 405 | 501, _) => {
+                let message = "it allows neither basic authentication nor sessions".to_owned();
+                Err(answer.refusal(format!("POST {uri}"), Some(message)))
+            }
+            _ => Err(answer.refusal(format!("POST {uri}"), answer.message())),
         }
     }
 
@@ -235,7 +258,13 @@ impl Client {
                 request.map_err(ureq::Error::from).and_then(|request| self.agent.run(request))
             }
             None => {
-                let request = head.body(());
+                let request = head.body(()).map(|request| match *method {
+                    Method::DELETE => {
+                        let request = self.agent.configure_request(request);
+                        request.timeout_global(Some(LOGOUT_TIME)).build()
+                    }
+                    _ => request,
+                });
                 request.map_err(ureq::Error::from).and_then(|request| self.agent.run(request))
             }
         };
@@ -308,8 +337,24 @@ impl Answer {
         self.headers.get(name)?.to_str().ok()
     }
 
-    fn is_busy(&self) -> bool {
-        matches!(self.status, 429 | 500 | 502..=504)
+    fn refusal(&self, request: String, message: Option<String>) -> Error {
+        // The header's other form, a date, would depend on the BMC's clock.
+        let seconds = self.header("Retry-After").and_then(|text| text.trim().parse().ok());
+        Error::Refused {
+            request,
+            status: self.status,
+            message: message.map(|text| format!(": {text}")).unwrap_or_default(),
+            is_temporary: self.is_temporary(),
+            retry_after: Duration::from_secs(seconds.unwrap_or(0)),
+        }
+    }
+
+    fn is_temporary(&self) -> bool {
+        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let error = &body["error"];
+        let details = error["@Message.ExtendedInfo"].as_array().into_iter().flatten();
+        let ids = details.map(|detail| &detail["MessageId"]).chain([&error["code"]]);
+        ids.filter_map(Value::as_str).any(|id| TEMPORARY.iter().any(|end| id.ends_with(end)))
     }
 
     /// Whether the BMC has looked at the password: without this header, it wants a session.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use fence_agents_power::Command;
+
 /// Why the BMC was not asked, or did not do what it was told.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -19,7 +21,8 @@ pub(crate) enum Error {
     )]
     Untrusted { address: String, reason: String },
     #[error(
-        "no TLS connection with BMC {address}: {reason}; check ipport, and whether it knows TLS 1.2"
+        "no TLS connection with BMC {address}: {reason}; check ipport. The built-in agent needs TLS 1.2 or later with \
+         ECDHE key exchange: enable that in the BMC, or use fence_redfish of the package fence-agents"
     )]
     Tls { address: String, reason: String },
     #[error(
@@ -34,7 +37,14 @@ pub(crate) enum Error {
     #[error("the BMC has nothing at {path}: check ip, redfish_uri and systems_uri")]
     NotFound { path: String },
     #[error("the BMC refused {request} with HTTP status {status}{message}")]
-    Refused { request: String, status: u16, message: String },
+    Refused {
+        request: String,
+        status: u16,
+        message: String,
+        /// Whether the message says that the condition is temporary.
+        is_temporary: bool,
+        retry_after: Duration,
+    },
     #[error("the BMC's answer to {request} is not valid: {reason}")]
     Invalid { request: String, reason: String },
     #[error(
@@ -53,4 +63,20 @@ pub(crate) enum Error {
     UnknownState { state: String },
     #[error("the BMC cannot do \"{wanted}\" with this system: it only allows {allowed}")]
     NotAllowed { wanted: &'static str, allowed: String },
+}
+
+impl Error {
+    /// See [`fence_agents_power::Device::retry_after`].
+    pub(crate) fn retry_after(&self, command: Option<Command>) -> Option<Duration> {
+        let Error::Refused { status, is_temporary, retry_after, .. } = self else { return None };
+        let is_busy = match status {
+            409 | 429 | 503 => true,
+            // The command may have been carried out.
+            408 | 500 | 502 | 504 => command.is_none_or(Command::is_repeatable),
+            // For a while after "power off", BMCs refuse "power on" with all kinds of messages.
+            400 => *is_temporary || command == Some(Command::On),
+            _ => false,
+        };
+        is_busy.then_some(*retry_after)
+    }
 }

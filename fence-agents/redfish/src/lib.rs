@@ -7,10 +7,12 @@
 //! Invariants:
 //! - the host is off only if the BMC says `Off`, and it is switched off without a shutdown;
 //! - the password is sent to the configured address only, whatever the BMC redirects or refers to;
-//! - each request has a time limit, and each answer a maximum length.
+//! - each answer has a maximum length.
 //!
 //! Differences from `fence_redfish`:
-//! - of several systems behind one BMC, none is chosen by chance: `systems_uri`, or the plug, has to name it;
+//! - of several systems behind one BMC, none is chosen by chance: `systems_uri`, or the plug, has to name it,
+//!   unless only one of them is physical;
+//! - a busy BMC is retried, and a reboot that leaves the host off is not reported as one;
 //! - a self-signed certificate is only accepted with `ssl_insecure`, even if this system trusts it;
 //! - `ssl_insecure=0` means that the certificate is verified;
 //! - a BMC that does not allow basic authentication gets a session, which ends with the agent.
@@ -35,7 +37,7 @@ pub const NAMES: &[&str] = &["fence_redfish", "fence_systole_redfish"];
 /// options are read from standard input. Returns the exit code: 0 success, 1 failure, and for the
 /// action status 0 on, 2 off.
 pub fn run(name: &str, args: &[String]) -> i32 {
-    fence_agents_power::run(name, args, &AGENT, |given, password| {
-        Bmc::new(Options::read(given)?, &password)
+    fence_agents_power::run(name, args, &AGENT, |given, limits, password| {
+        Bmc::new(Options::read(given)?, limits, &password)
     })
 }

@@ -1,7 +1,5 @@
 //! Options with the names of `fence_redfish`.
 
-use std::time::Duration;
-
 use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
 use fence_agents_options::{Agent, Given, Spec, join, spec};
 
@@ -74,7 +72,7 @@ const OWN: [Spec; 10] = [
         "seconds",
         Seconds,
         Some("10"),
-        "Time limit of a request",
+        "Time limit of a request; 0 for none",
     ),
     spec(
         "gnutlscli_path",
@@ -96,10 +94,6 @@ pub(crate) struct Options {
     pub(crate) username: String,
     /// Whether any certificate is accepted.
     pub(crate) insecure: bool,
-    /// Time limit for a connection.
-    pub(crate) login_timeout: Duration,
-    /// Time limit for a request on it.
-    pub(crate) request_timeout: Duration,
     /// Where Redfish begins.
     pub(crate) root: String,
     /// The system, if it is configured.
@@ -127,16 +121,23 @@ impl Options {
             }
             path => Ok(path.map(str::to_owned)),
         };
-        let port = text("ipport").unwrap_or_default();
+        let (ip, port) = match ip.rsplit_once(':') {
+            // Without brackets, the end of an IPv6 address is not a port.
+            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+                (host, port.parse().map_err(|_| format!("ip={ip} does not end with a port"))?)
+            }
+            _ => {
+                let port = text("ipport").unwrap_or_default();
+                (ip, port.parse().map_err(|_| format!("ipport={port} is not a port"))?)
+            }
+        };
         let plug = text("plug").filter(|_| !has_address);
         let node = text("nodename");
         Ok(Options {
             ip: ip.to_owned(),
-            port: port.parse().map_err(|_| format!("ipport={port} is not a port"))?,
+            port,
             username: username.to_owned(),
             insecure: given.is_on("ssl_insecure"),
-            login_timeout: given.seconds("login_timeout")?,
-            request_timeout: given.seconds("shell_timeout")?,
             root: path("redfish_uri")?.unwrap_or_default(),
             system: path("systems_uri")?,
             plug: plug.map(str::to_owned),
@@ -164,6 +165,20 @@ mod tests {
         let [old, new] = [old, new].map(|text| format!("{:?}", read(text).unwrap()));
         assert_eq!(old, new);
         assert!(!new.contains("hunter2"), "{new}");
+    }
+
+    #[test]
+    fn the_address_may_contain_the_port() {
+        for (ip, expected) in [
+            ("bmc:8443", ("bmc", 8443)),
+            ("[fd00::1]:8443", ("[fd00::1]", 8443)),
+            ("[fd00::1]", ("[fd00::1]", 444)),
+            ("fd00::1", ("fd00::1", 444)),
+        ] {
+            let options = read(&format!("{LOGIN}ipport=444\nip={ip}")).unwrap();
+            assert_eq!((options.ip.as_str(), options.port), expected);
+        }
+        assert!(read(&format!("{LOGIN}ip=https://bmc")).unwrap_err().contains("ip=https://bmc"));
     }
 
     #[test]

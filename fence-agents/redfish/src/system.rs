@@ -5,12 +5,51 @@ use serde_json::Value;
 
 use crate::error::Error;
 
-/// The most systems that an error names.
+/// The most systems that an error names, and that are read to find the host among them.
 const NAMED_MAX: usize = 8;
 
 /// The URI in a reference to another resource.
 pub(crate) fn link<'a>(resource: &'a Value, name: &str) -> Option<&'a str> {
     resource[name]["@odata.id"].as_str()
+}
+
+/// The URIs in a collection.
+fn members(systems: &Value) -> Vec<&str> {
+    let members = systems["Members"].as_array().into_iter().flatten();
+    members.filter_map(|member| member["@odata.id"].as_str()).collect()
+}
+
+/// A long list comes in parts.
+fn is_whole(systems: &Value) -> bool {
+    systems["Members@odata.nextLink"].is_null()
+}
+
+/// The host, if all other systems say that they are only a part of it: OpenBMC also lists the hypervisor.
+/// `get` reads a system.
+pub(crate) fn only_physical(
+    systems: &Value,
+    mut get: impl FnMut(&str) -> Result<Value, Error>,
+) -> Result<Option<String>, Error> {
+    let uris = members(systems);
+    if !is_whole(systems) || uris.len() > NAMED_MAX {
+        return Ok(None);
+    }
+    let mut host = None;
+    for uri in uris {
+        match get(uri)?["SystemType"].as_str() {
+            Some("OS" | "DPU") => {}
+            Some("Physical") if host.is_none() => host = Some(uri.to_owned()),
+            _ => return Ok(None),
+        }
+    }
+    Ok(host)
+}
+
+/// The UUID of a system, if it has a well-formed one.
+pub(crate) fn uuid(system: &Value) -> Option<String> {
+    let is_uuid =
+        |text: &&str| text.len() == 36 && text.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    system["UUID"].as_str().filter(is_uuid).map(str::to_ascii_lowercase)
 }
 
 /// The URI of the system to fence: the one that `plug` names, or the only one. If the plug is mapped,
@@ -20,15 +59,12 @@ pub(crate) fn choose(
     plug: Option<&str>,
     is_mapped: bool,
 ) -> Result<String, Error> {
-    let members = systems["Members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let uris: Vec<&str> =
-        members.iter().filter_map(|member| member["@odata.id"].as_str()).collect();
+    let uris = members(systems);
     let is_named = |uri: &&&str| {
         let id = uri.trim_end_matches('/').rsplit('/').next();
         plug.is_some_and(|plug| **uri == plug || id == Some(plug))
     };
-    // A long list comes in parts.
-    let is_whole = systems["Members@odata.nextLink"].is_null();
+    let is_whole = is_whole(systems);
     match (uris.iter().find(is_named), &uris[..]) {
         (Some(uri), _) => Ok((*uri).to_owned()),
         (None, [only]) if is_whole && !is_mapped => Ok((*only).to_owned()),
@@ -43,7 +79,7 @@ pub(crate) fn choose(
 
 /// The power state of a system.
 pub(crate) fn power(system: &Value) -> Result<Power, Error> {
-    match system["PowerState"].as_str() {
+    match system["PowerState"].as_str().map(str::trim) {
         Some("On") => Ok(Power::On),
         Some("Off") => Ok(Power::Off),
         Some("PoweringOn" | "PoweringOff" | "Paused") => Ok(Power::Changing),

@@ -132,6 +132,79 @@ fn a_bmc_that_lies_hangs_or_rambles_confirms_nothing() {
 }
 
 #[test]
+fn temporary_refusals_are_retried() {
+    for (containing, status, id) in [
+        ("\"On\"", 409, ""),
+        ("\"On\"", 400, "Base.1.12.GeneralError"),
+        ("ForceOff", 409, ""),
+        ("ForceOff", 500, ""),
+        ("ForceOff", 400, "iLO.2.14.InvalidOperationForSystemState"),
+        ("GET", 400, "IDRAC.2.8.SYS518"),
+        ("GET", 429, ""),
+        ("Sessions", 503, ""),
+    ] {
+        let bmc = Bmc::start();
+        bmc.state().basic = containing != "Sessions";
+        bmc.state().fault = Fault::Refuses { containing, times: 3, status, id };
+        let (code, out, err) = agent(&bmc, "action=reboot\n");
+        assert_eq!((code, &*out), (0, "Success: Rebooted\n"), "{containing} {status}: {err}");
+        assert_eq!(bmc.state().commands, ["1 ForceOff", "1 On"], "{containing} {status}");
+    }
+}
+
+#[test]
+fn a_reboot_survives_rate_limits_conflicts_and_expired_sessions() {
+    for fault in [Fault::RateLimited(None), Fault::Conflicting, Fault::Forgetful] {
+        let bmc = Bmc::start();
+        bmc.state().basic = fault != Fault::Forgetful;
+        bmc.state().fault = fault.clone();
+        let (code, _, err) = agent(&bmc, "action=reboot\n");
+        assert_eq!(code, 0, "{fault:?}: {err}");
+        assert_eq!(bmc.state().commands, ["1 ForceOff", "1 On"], "{fault:?}");
+    }
+}
+
+#[test]
+fn a_reboot_that_leaves_the_host_off_is_not_reported_as_one() {
+    let bmc = Bmc::start();
+    bmc.state().fault =
+        Fault::Refuses { containing: "\"On\"", times: u32::MAX, status: 409, id: "" };
+    let (reboot, reason) =
+        ("action=reboot\npower_timeout=0.3\n", "is off, but could not be powered on");
+    fails(&bmc, reboot, reason);
+    // For a cluster, the exit code says whether the node is fenced.
+    let mut under_cluster = Command::new(env!("CARGO_BIN_EXE_fence_systole_redfish"));
+    under_cluster.env("PCMK_service", "pacemaker-fenced");
+    let login =
+        format!("ip=127.0.0.1:{}\nusername=ADMIN\npassword=secret\nssl_insecure=1\n", bmc.port);
+    let (code, out, err) = call(&mut under_cluster, &(login + reboot));
+    assert!((code, &*out) == (0, "Success: Powered OFF\n") && err.contains(reason), "{out}{err}");
+}
+
+#[test]
+fn zero_and_disable_timeout_mean_no_limit() {
+    for options in [
+        "power_timeout=0\nlogin_timeout=0\nshell_timeout=0",
+        "login_timeout=0",
+        "power_timeout=0.001\nlogin_timeout=0.001\nshell_timeout=0.001\ndisable_timeout=true",
+    ] {
+        let bmc = Bmc::start();
+        bmc.state().fault = Fault::Lagging(3);
+        let (code, out, err) = agent(&bmc, &format!("action=off\n{options}\n"));
+        assert_eq!((code, &*out), (0, "Success: Powered OFF\n"), "{options}: {err}");
+    }
+}
+
+#[test]
+fn the_host_is_chosen_over_its_hypervisor_and_tells_its_uuid() {
+    let bmc = Bmc::start();
+    bmc.state().systems = vec!["system", "hypervisor"];
+    assert_eq!(agent(&bmc, "action=OFF\nplug=node1\nnodename=node1\n").0, 0);
+    assert_eq!(bmc.state().commands, ["system ForceOff"]);
+    assert_eq!(agent(&bmc, "action=system-uuid\n").1.trim(), bmc::UUID.to_ascii_lowercase());
+}
+
+#[test]
 fn the_password_goes_to_no_other_host() {
     let (bmc, other) = (Bmc::start(), Bmc::start());
     let port = other.port;

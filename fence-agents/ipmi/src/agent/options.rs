@@ -1,7 +1,5 @@
 //! Options from the command line or standard input, with the names of `fence_ipmilan`.
 
-use std::time::Duration;
-
 use fence_agents_options::{Given, Kind, Spec, join, spec};
 
 use crate::crypto::CipherSuite;
@@ -85,7 +83,7 @@ const OWN: [Spec; 14] = [
         "seconds",
         Seconds,
         Some("3"),
-        "Time limit of a command",
+        "Time limit of a command; 0 for none",
     ),
     spec(
         "ipmitool_path",
@@ -114,13 +112,11 @@ pub(super) struct Options {
     pub(super) bmc_key: Secret,
     pub(super) suites: Vec<CipherSuite>,
     pub(super) privilege: Privilege,
-    pub(super) login_timeout: Duration,
-    pub(super) shell_timeout: Duration,
 }
 
 impl Options {
     pub(super) fn read(given: &Given) -> Result<Self, String> {
-        let (text, seconds) = (|name| given.text(name), |name| given.seconds(name));
+        let text = |name| given.text(name);
         let ip = if given.is_on("port_as_ip") { text("plug") } else { text("ip") };
         let ip = ip.filter(|ip| !ip.is_empty()).ok_or("the BMC's address is missing: set ip")?;
         if text("target").is_some() {
@@ -136,8 +132,6 @@ impl Options {
             suites: suites(text("cipher"))?,
             privilege: Privilege::from_name(&level.to_ascii_lowercase())
                 .ok_or_else(|| format!("unknown privilege level \"{level}\""))?,
-            login_timeout: seconds("login_timeout")?,
-            shell_timeout: seconds("shell_timeout")?,
         })
     }
 }

@@ -5,6 +5,7 @@ use crate::chassis::{ChassisControl, code};
 use crate::rakp::Privilege;
 use crate::wire::Message;
 
+const NODE_BUSY: u8 = 0xc0;
 const INVALID_COMMAND: u8 = 0xc1;
 const INVALID_LENGTH: u8 = 0xc7;
 const INVALID_DATA: u8 = 0xcc;
@@ -162,5 +163,6 @@ fn chassis_control(request: &Message, power: &mut dyn PowerControl) -> Reply {
         Ok(()) => Reply::ok([]),
         Err(PowerError::Unsupported) => Reply::error(INVALID_DATA),
         Err(PowerError::Failed) => Reply::error(UNSPECIFIED),
+        Err(PowerError::Busy) => Reply::error(NODE_BUSY),
     }
 }

@@ -9,6 +9,8 @@ use crate::client::{Client, ClientConfig, Event, Timing};
 use crate::crypto::tests::Counting;
 use crate::error::Error;
 
+mod quirks;
+
 struct Switch {
     on: bool,
     commands: Vec<ChassisControl>,
@@ -217,7 +219,7 @@ fn silence_ends_in_time() {
     let event = pair.run(|_| Fate::Lose);
     assert!(matches!(event, Event::Failed(Error::NoAnswer { .. })), "{event:?}");
     assert_eq!(pair.now, Timing::default().login_timeout);
-    assert!(pair.sent > 4, "requests are repeated");
+    assert!(pair.sent == 4, "each suite is tried twice");
 }
 
 /// Whatever single datagram is lost or doubled: the log-in succeeds and the power command is

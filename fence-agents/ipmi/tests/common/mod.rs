@@ -15,27 +15,43 @@ use fence_agents_ipmi::{
 
 /// A power switch that records its commands.
 #[derive(Clone, Default)]
-pub struct Switch(Arc<Mutex<(bool, Vec<&'static str>)>>);
+pub struct Switch(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    on: bool,
+    log: Vec<&'static str>,
+    /// How many further commands it is too busy for.
+    busy: u32,
+}
 
 impl Switch {
     pub fn set(&self, on: bool) {
-        self.0.lock().unwrap().0 = on;
+        self.0.lock().unwrap().on = on;
+    }
+
+    pub fn be_busy(&self, times: u32) {
+        self.0.lock().unwrap().busy = times;
     }
 
     pub fn log(&self) -> Vec<&'static str> {
-        self.0.lock().unwrap().1.clone()
+        self.0.lock().unwrap().log.clone()
     }
 }
 
 impl PowerControl for Switch {
     fn is_on(&mut self) -> bool {
-        self.0.lock().unwrap().0
+        self.0.lock().unwrap().on
     }
 
     fn control(&mut self, control: ChassisControl) -> Result<(), PowerError> {
         let mut state = self.0.lock().unwrap();
-        state.1.push(control.name());
-        state.0 = !matches!(control, ChassisControl::PowerDown | ChassisControl::SoftShutdown);
+        if let Some(left) = state.busy.checked_sub(1) {
+            state.busy = left;
+            return Err(PowerError::Busy);
+        }
+        state.log.push(control.name());
+        state.on = !matches!(control, ChassisControl::PowerDown | ChassisControl::SoftShutdown);
         Ok(())
     }
 }
@@ -53,7 +69,7 @@ pub fn bmc(suites: &[CipherSuite], switch: &Switch) -> BmcServer {
         ],
         suites: suites.to_vec(),
         bmc_key: Secret::new([]),
-        guid: [0xa1; 16],
+        guid: 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff_u128.to_be_bytes(),
     };
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     BmcServer::start(socket, config, Box::new(switch.clone())).unwrap()

@@ -1,16 +1,21 @@
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use super::*;
 
-struct TestClock(Cell<Duration>);
+/// The time, and the warnings so far.
+struct TestClock(Cell<Duration>, RefCell<Vec<String>>);
 
-impl Clock for &TestClock {
+impl Runtime for &TestClock {
     fn now(&self) -> Duration {
         self.0.get()
     }
 
     fn sleep(&self, time: Duration) {
         self.0.set(self.0.get() + time);
+    }
+
+    fn warn(&self, text: &str) {
+        self.1.borrow_mut().push(text.to_owned());
     }
 }
 
@@ -23,6 +28,15 @@ struct TestHost<'a> {
     /// Answers nothing from the first time to the second.
     silent: (Duration, Duration),
     refuses_on: bool,
+    /// Is busy for every request until this time.
+    busy_until: Duration,
+    /// Is busy for "power on" until this time.
+    settles_until: Duration,
+    /// Accepts and ignores so many commands.
+    ignores: u32,
+    /// Reports an error for commands that it carries out.
+    complains: bool,
+    reads: u32,
     log: Vec<Command>,
 }
 
@@ -41,6 +55,9 @@ impl TestHost<'_> {
         if (self.silent.0..self.silent.1).contains(&now) {
             return Err("no answer".to_owned());
         }
+        if now < self.busy_until {
+            return Err("busy".to_owned());
+        }
         Ok(())
     }
 }
@@ -49,6 +66,7 @@ impl Device for TestHost<'_> {
     type Error = String;
 
     fn power(&mut self) -> Result<Power, String> {
+        self.reads += 1;
         self.speak()?;
         self.settle();
         Ok(match self.on {
@@ -65,8 +83,22 @@ impl Device for TestHost<'_> {
         if on && self.refuses_on {
             return Err("refused".to_owned());
         }
-        self.change = self.delay.map(|delay| (self.clock.now() + delay, on));
-        Ok(())
+        if on && self.clock.now() < self.settles_until {
+            return Err("busy".to_owned());
+        }
+        match self.ignores.checked_sub(1) {
+            Some(left) => self.ignores = left,
+            None => self.change = self.delay.map(|delay| (self.clock.now() + delay, on)),
+        }
+        if self.complains { Err("internal error".to_owned()) } else { Ok(()) }
+    }
+
+    fn system_uuid(&mut self) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
+    fn retry_after(error: &String, _: Option<Command>) -> Option<Duration> {
+        (error == "busy").then_some(Duration::ZERO)
     }
 }
 
@@ -81,10 +113,15 @@ fn fencing<'a>(clock: &'a TestClock, on: bool) -> Fencing<TestHost<'a>, &'a Test
             change: None,
             silent: (Duration::ZERO, Duration::ZERO),
             refuses_on: false,
+            busy_until: Duration::ZERO,
+            settles_until: Duration::ZERO,
+            ignores: 0,
+            complains: false,
+            reads: 0,
             log: Vec::new(),
         },
-        clock,
-        power_timeout: S * 20,
+        runtime: clock,
+        power_timeout: Limit::After(S * 20),
         power_wait: Duration::ZERO,
         status_sleep: S / 10,
         retry_on: 1,
@@ -92,7 +129,7 @@ fn fencing<'a>(clock: &'a TestClock, on: bool) -> Fencing<TestHost<'a>, &'a Test
 }
 
 fn clock() -> TestClock {
-    TestClock(Cell::new(Duration::ZERO))
+    TestClock(Cell::new(Duration::ZERO), RefCell::default())
 }
 
 #[test]
@@ -182,4 +219,82 @@ fn a_cycle_counts_only_if_seen_off() {
     let mut unseen = fencing(&clock, true);
     unseen.device.delay = None;
     assert!(matches!(unseen.cycle(), Err(Failure::NeverSeenOff { .. })));
+}
+
+#[test]
+fn a_slow_host_is_waited_for_without_a_timeout_and_under_a_cluster() {
+    for limit in [Limit::Unlimited, Limit::Cluster] {
+        let clock = clock();
+        let mut fencing = fencing(&clock, true);
+        (fencing.power_timeout, fencing.device.delay) = (limit, Some(S * 55));
+        assert_eq!(fencing.off(), Ok(Done::Off));
+        assert_eq!(*clock.1.borrow(), ["the BMC accepted the command, but the power is still on"]);
+    }
+}
+
+#[test]
+fn polling_slows_down_to_once_a_second() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.device.delay = None;
+    fencing.off().unwrap_err();
+    assert!((20..30).contains(&fencing.device.reads), "{}", fencing.device.reads);
+}
+
+#[test]
+fn a_busy_device_is_retried_with_backoff_until_the_timeout() {
+    for (busy, limit, works) in [
+        (15, Limit::After(S * 20), true),
+        (100, Limit::Unlimited, true),
+        (30, Limit::After(S * 20), false),
+        (30, Limit::Cluster, false),
+        (1000, Limit::Unlimited, false),
+    ] {
+        let clock = clock();
+        let mut fencing = fencing(&clock, true);
+        (fencing.power_timeout, fencing.device.busy_until) = (limit, S * busy);
+        let expected = if works { Ok(Power::On) } else { Err(Failure::Device("busy".to_owned())) };
+        assert_eq!(fencing.power(), expected, "{busy} {limit:?}");
+        assert!(u64::from(fencing.device.reads) <= 6 + clock.0.get().as_secs() / 4);
+    }
+}
+
+#[test]
+fn power_on_is_retried_while_the_device_settles_after_power_off() {
+    let clock = clock();
+    let mut reboot = fencing(&clock, true);
+    reboot.device.settles_until = S * 15;
+    assert_eq!(reboot.reboot(), Ok(Done::Rebooted));
+    let mut on = fencing(&clock, false);
+    (on.power_timeout, on.device.settles_until) = (Limit::Cluster, clock.0.get() + S * 50);
+    assert_eq!(on.on(), Ok(Done::On));
+}
+
+#[test]
+fn an_ignored_power_on_is_repeated() {
+    for (limit, ignores) in [(Limit::After(S * 20), 1), (Limit::Cluster, 2)] {
+        let clock = clock();
+        let mut fencing = fencing(&clock, false);
+        (fencing.power_timeout, fencing.device.ignores) = (limit, ignores);
+        assert_eq!(fencing.on(), Ok(Done::On), "{limit:?}");
+    }
+}
+
+#[test]
+fn a_reboot_under_a_cluster_ends_before_its_timeout_if_the_host_stays_off() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    (fencing.power_timeout, fencing.device.settles_until) = (Limit::Cluster, S * 1000);
+    assert!(matches!(fencing.reboot(), Ok(Done::OffButNotOn(_))));
+    assert!(clock.0.get() < S * 30, "{:?}", clock.0.get());
+}
+
+#[test]
+fn the_state_decides_after_a_command_has_failed() {
+    for (delay, is_off) in [(Some(Duration::ZERO), true), (None, false)] {
+        let clock = clock();
+        let mut fencing = fencing(&clock, true);
+        (fencing.device.complains, fencing.device.delay) = (true, delay);
+        assert_eq!(fencing.off().is_ok(), is_off);
+    }
 }

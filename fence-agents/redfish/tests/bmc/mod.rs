@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{sleep, spawn};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -18,6 +18,7 @@ const KEY: &[u8] = include_bytes!("key.pem");
 const LOGIN: &str = "authorization: basic qurnsu46c2vjcmv0";
 const TOKEN: &str = "x-auth-token: token-of-the-session";
 const SYSTEMS: &str = "/redfish/v1/Systems";
+pub(crate) const UUID: &str = "4C4C4544-0042-3510-8052-B4C04F4A3132";
 
 /// What is wrong with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +42,21 @@ pub(crate) enum Fault {
     Busy(u32),
     /// It refuses every command.
     Refusing,
+    /// It refuses so many requests that contain a text, with a status and a message id.
+    Refuses {
+        containing: &'static str,
+        times: u32,
+        status: u16,
+        id: &'static str,
+    },
+    /// It answers with 429 and `Retry-After` once, and notes a request that comes too early.
+    RateLimited(Option<Instant>),
+    /// It carries out commands, and answers with 409.
+    Conflicting,
+    /// It reports the old state so many times after a command.
+    Lagging(u32),
+    /// Its sessions expire with each command.
+    Forgetful,
 }
 
 pub(crate) struct State {
@@ -165,6 +181,23 @@ fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, Strin
             *times -= 1;
             return plain(503, "");
         }
+        Fault::Refuses { containing, times, status, id }
+            if *times > 0 && format!("{} {body}", head[0]).contains(*containing) =>
+        {
+            *times -= 1;
+            let details = format!("[{{\"MessageId\": \"{id}\", \"Message\": \"Not now\"}}]");
+            return plain(
+                *status,
+                &format!("{{\"error\": {{\"@Message.ExtendedInfo\": {details}}}}}"),
+            );
+        }
+        Fault::RateLimited(since @ None) => {
+            *since = Some(Instant::now());
+            return (429, "Retry-After: 1\r\n".to_owned(), String::new());
+        }
+        Fault::RateLimited(Some(since)) if since.elapsed() < Duration::from_secs(1) => {
+            state.commands.push("too early".to_owned());
+        }
         _ => {}
     }
     let request = head[0].strip_suffix(" HTTP/1.1").unwrap();
@@ -212,16 +245,28 @@ fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, Strin
             if state.fault != Fault::Lying {
                 state.on = command != "ForceOff";
             }
-            plain(204, "")
+            if state.fault == Fault::Forgetful {
+                state.sessions = 0;
+            }
+            plain(if state.fault == Fault::Conflicting { 409 } else { 204 }, "")
         }
         (("GET", _), Some(id)) => {
-            let power = if state.on { "On" } else { "Off" };
+            let mut on = state.on;
+            if let (Fault::Lagging(times @ 1..), false) =
+                (&mut state.fault, state.commands.is_empty())
+            {
+                *times -= 1;
+                on = !on;
+            }
+            let power = if on { "On" } else { "Off" };
+            let kind = if *id == "hypervisor" { "OS" } else { "Physical" };
             let target = format!("{SYSTEMS}/{id}/Actions/ComputerSystem.Reset");
             let allowed = "[\"On\", \"GracefulShutdown\", \"ForceOff\", \"Nmi\"]";
             plain(
                 200,
                 &format!(
-                    "{{\"PowerState\": \"{power}\", \"Actions\": {{\"#ComputerSystem.Reset\": \
+                    "{{\"UUID\": \"{UUID}\", \"SystemType\": \"{kind}\", \
+                     \"PowerState\": \"{power}\", \"Actions\": {{\"#ComputerSystem.Reset\": \
                      {{\"target\": \"{target}\", \"ResetType@Redfish.AllowableValues\": {allowed}}}}}}}"
                 ),
             )
