@@ -54,29 +54,52 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
             on_each(&disks::all(options)?, SharedDisk::answers)?;
         }
         Action::Status => {
-            let key = keys::of_plug(options)?;
-            let access = on_each(&disks::all(options)?, |disk| disk.access(key))?;
-            let is_off = access.iter().all(|access| *access == Access::CutOff);
+            let (keys, disks) = (keys::all_of_target(options)?, disks::all(options)?);
+            let access = on_each(&disks, |disk| {
+                keys.iter().map(|key| disk.access(*key)).collect::<Result<Vec<_>, _>>()
+            })?;
+            let is_off = access.iter().flatten().all(|access| *access == Access::CutOff);
             print(if is_off { "Status: OFF" } else { "Status: ON" });
             return Ok(if is_off { STATUS_OFF } else { SUCCESS });
         }
         Action::On => {
-            let (key, disks) = (keys::of_plug(options)?, disks::all(options)?);
-            std::thread::sleep(options.delay);
-            let former = keys::last();
-            keys::remember(key, &disks)?;
-            on_each(&disks, |disk| disk.admit(key, former, options.persistent))?;
+            unfence(options)?;
             print("Success: Powered ON");
         }
         Action::Off => {
-            let (victim, disks) = (keys::of_plug(options)?, disks::all(options)?);
+            let (victim, disks) = (keys::all_of_target(options)?, disks::all(options)?);
             let own = keys::own(options)?;
             std::thread::sleep(options.delay);
-            on_each(&disks, |disk| disk.cut_off(own, victim))?;
+            on_each(&disks, |disk| victim.iter().try_for_each(|key| disk.cut_off(own, *key)))?;
             print("Success: Powered OFF");
         }
     }
     Ok(SUCCESS)
+}
+
+/// Registers this node with all disks.
+fn unfence(options: &Options) -> Result<(), String> {
+    let (key, disks) = (keys::of_target(options)?, disks::all(options)?);
+    let former = keys::last();
+    keys::remember(key, &disks)?;
+    let admit = || on_each(&disks, |disk| disk.admit(key, former, options.persistent));
+    let mut admissions = admit()?;
+    // Otherwise resources may be writing, and would get errors while the registrations are replaced.
+    let is_idle = former.is_none() || admissions.iter().all(|found| !found.was_registered);
+    let stale =
+        disks.iter().zip(&admissions).filter_map(|(disk, found)| Some((disk, found.stale_over?)));
+    let stale: Vec<_> = stale.filter(|_| is_idle).collect();
+    if !stale.is_empty() {
+        for (disk, path) in stale {
+            disk.remove_own(path, key);
+        }
+        // All disks, as two of the names may be paths to the same one.
+        admissions = admit()?;
+    }
+    for (disk, admission) in disks.iter().zip(&admissions) {
+        disk.warn_of_skipped(admission);
+    }
+    Ok(())
 }
 
 /// Does something with each disk. A failure does not spare the others, as a node should lose as much as

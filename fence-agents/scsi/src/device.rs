@@ -102,6 +102,10 @@ impl Disk for Opened {
         }
     }
 
+    fn registers_each_path(&self) -> bool {
+        self.namespace.is_none()
+    }
+
     fn pause(&mut self) {
         std::thread::sleep(PAUSE);
     }

@@ -117,6 +117,8 @@ pub enum Reply {
     News,
     /// It is busy.
     Busy,
+    /// It takes no commands over this path, for this reason. Another path may work.
+    Unavailable(String),
     /// The sender is not registered, or somebody was faster.
     Conflict,
     /// It knows this host by another key than the one to be registered or replaced.

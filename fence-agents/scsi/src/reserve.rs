@@ -1,5 +1,7 @@
 //! How disks are reserved, and nodes cut off from them.
 
+pub(crate) mod multipath;
+
 use thiserror::Error;
 
 use crate::request::{Key, Kind, Reply, Request, Reservation};
@@ -11,6 +13,11 @@ pub trait Disk {
 
     /// Waits a moment, because the disk is busy.
     fn pause(&mut self);
+
+    /// Whether each path has a registration of its own, as with SCSI. NVMe has one for the host.
+    fn registers_each_path(&self) -> bool {
+        true
+    }
 }
 
 /// Why something could not be done with a disk.
@@ -75,6 +82,7 @@ fn send(disk: &mut impl Disk, request: &Request) -> Result<Reply, Error> {
         match disk.send(request).map_err(Error::Path)? {
             Reply::News => {}
             Reply::Busy => disk.pause(),
+            Reply::Unavailable(reason) => return Err(Error::Path(reason)),
             reply => return Ok(reply),
         }
     }

@@ -52,6 +52,7 @@ const BUSY: u8 = 8;
 const RESERVATION_CONFLICT: u8 = 0x18;
 const TASK_SET_FULL: u8 = 0x28;
 
+const NOT_READY: u8 = 2;
 const ILLEGAL_REQUEST: u8 = 5;
 const UNIT_ATTENTION: u8 = 6;
 
@@ -70,6 +71,11 @@ impl Response {
             RESERVATION_CONFLICT => Reply::Conflict,
             CHECK_CONDITION => match self.sense_codes() {
                 (UNIT_ATTENTION, ..) => Reply::News,
+                // It is becoming ready, or the port changes its ALUA state.
+                (NOT_READY, 4, 0x01 | 0x0a) => Reply::Busy,
+                (NOT_READY, code, qualifier) => Reply::Unavailable(format!(
+                    "it is not ready (additional sense {code:#04x}/{qualifier:#04x})"
+                )),
                 (ILLEGAL_REQUEST, ..) => Reply::Unsupported,
                 (key, code, qualifier) => Reply::Failed(format!(
                     "sense key {key:#x}, additional sense {code:#04x}/{qualifier:#04x}"

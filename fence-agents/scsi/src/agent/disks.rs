@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Key;
 use super::options::Options;
 use crate::device::{self, Opened};
+use crate::reserve::multipath::{self, Admission};
 use crate::reserve::{self, Access, Disk, Error};
 
 /// Exists since an NVMe disk has known this host by another key, until the host restarts.
@@ -112,28 +113,37 @@ impl SharedDisk {
         key: Key,
         former: Option<Key>,
         persistent: bool,
-    ) -> Result<(), String> {
-        let mut failures = Vec::new();
-        for path in &self.paths {
-            let admit = || reserve::admit(&mut self.open(path)?, key, former, persistent);
-            match unless_mistaken(MISTAKEN_FILE.as_ref(), admit) {
-                Ok(()) => {}
-                Err(Error::Path(reason)) => failures.push((path, reason)),
-                Err(error) => return Err(error.to_string()),
-            }
-        }
-        if failures.len() == self.paths.len() {
-            return Err(failures.pop().map_or_else(String::new, |(_, reason)| reason));
-        }
-        for (path, reason) in failures {
+    ) -> Result<Admission, String> {
+        let admit = |path: &mut Opened| {
+            unless_mistaken(MISTAKEN_FILE.as_ref(), || {
+                reserve::admit(path, key, former, persistent)
+            })
+        };
+        let open = |at: usize| self.open(&self.paths[at]);
+        multipath::admit_all(self.paths.len(), key, open, admit).map_err(|error| error.to_string())
+    }
+
+    pub(super) fn warn_of_skipped(&self, admission: &Admission) {
+        for (at, reason) in &admission.skipped {
             eprintln!(
                 "{}: the path {} is not registered: {reason}. Unfence this node again when the path \
                  works",
                 self.name,
-                path.display()
+                self.paths[*at].display()
             );
         }
-        Ok(())
+    }
+
+    /// Removes all of this node's registrations, over the path with this index. A failure only leaves them there.
+    pub(super) fn remove_own(&self, at: usize, key: Key) {
+        let result =
+            self.open(&self.paths[at]).and_then(|mut path| multipath::remove_own(&mut path, key));
+        if let Err(error) = result {
+            eprintln!(
+                "{}: registrations of earlier sessions cannot be removed: {error}",
+                self.name
+            );
+        }
     }
 
     pub(super) fn cut_off(&self, own: Key, victim: Key) -> Result<(), String> {

@@ -61,13 +61,30 @@ impl Cluster {
         let own = match hashed {
             true => hash(node),
             false => {
-                let place = self.nodes.iter().position(|names| names.iter().any(|n| n == node));
+                let named =
+                    self.nodes.iter().position(|names| names.first().is_some_and(|n| n == node));
+                let place = named.or_else(|| {
+                    self.nodes.iter().position(|names| names.iter().any(|n| n == node))
+                });
                 let unknown = || format!("the node {node} is not in the nodelist of corosync.conf");
                 format!("{:04}", place.ok_or_else(unknown)?)
             }
         };
         let text = format!("{}{own}", hash(&self.name));
         Key::parse(&text).ok_or_else(|| format!("the node {node} has no valid key ({text})"))
+    }
+
+    /// The keys with which a node may be registered. Release 0.1.0 derived the key from the plug, which differs
+    /// from the name with `pcmk_host_map`, and that registration outlasts an upgrade.
+    fn possible_keys(&self, node: &str, plug: &str, hashed: bool) -> Result<Vec<Key>, String> {
+        let key = self.key(node, hashed)?;
+        let is_taken = |former: &Key| {
+            let mut names = self.nodes.iter().filter_map(|names| names.first());
+            *former == key || names.any(|name| self.key(name, hashed) == Ok(*former))
+        };
+        let former =
+            self.key(plug, hashed).ok().filter(|former| !plug.is_empty() && !is_taken(former));
+        Ok([key].into_iter().chain(former).collect())
     }
 
     /// The key of this node.
@@ -110,11 +127,16 @@ fn cluster(options: &Options) -> Result<Cluster, String> {
 }
 
 /// The key of the node that the action is about.
-pub(super) fn of_plug(options: &Options) -> Result<Key, String> {
-    match (options.key, options.plug.as_str()) {
-        (Some(key), _) => Ok(key),
+pub(super) fn of_target(options: &Options) -> Result<Key, String> {
+    all_of_target(options).map(|keys| keys[0])
+}
+
+/// The same, followed by any other key with which it may be registered.
+pub(super) fn all_of_target(options: &Options) -> Result<Vec<Key>, String> {
+    match (options.key, options.node.as_str()) {
+        (Some(key), _) => Ok(vec![key]),
         (None, "") => Err("the node is missing: set plug or key".to_owned()),
-        (None, plug) => cluster(options)?.key(plug, options.hashed),
+        (None, node) => cluster(options)?.possible_keys(node, &options.plug, options.hashed),
     }
 }
 

@@ -60,6 +60,24 @@ const SPECS: &[Spec] = &[
         .formerly("port")
         .required(),
     spec(
+        "nodename",
+        None,
+        "nodename",
+        "name",
+        Text,
+        None,
+        "Name of the node, which takes precedence over plug; the cluster sets it",
+    ),
+    spec(
+        "mpath_register_method",
+        None,
+        "mpath-register-method",
+        "method",
+        Text,
+        None,
+        "Ignored: each path is registered",
+    ),
+    spec(
         "readonly",
         None,
         "readonly",
@@ -147,6 +165,8 @@ pub(super) struct Options {
     /// Empty if LVM has to be asked.
     pub(super) devices: Vec<String>,
     pub(super) key: Option<Key>,
+    /// The node's name.
+    pub(super) node: String,
     pub(super) plug: String,
     /// Whether keys contain a hash of the node's name.
     pub(super) hashed: bool,
@@ -161,11 +181,11 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn read(given: &Given) -> Result<Options, String> {
         let text = |name| given.text(name).unwrap_or_default();
-        let action = match text("action") {
+        let action = match given.action().as_str() {
             _ if given.is_on("help") => Action::Help,
             _ if given.is_on("version") => Action::Version,
-            "on" => Action::On,
-            "off" => Action::Off,
+            "on" | "enable" => Action::On,
+            "off" | "disable" => Action::Off,
             "status" => Action::Status,
             "monitor" => Action::Monitor,
             "list" | "list-status" => Action::List,
@@ -188,11 +208,13 @@ impl Options {
             "hash" => true,
             other => return Err(format!("key_value={other} is unknown: use id or hash")),
         };
-        let devices = text("devices").split([',', ' ']).filter(|device| !device.is_empty());
+        let devices = text("devices").split([',', ' ', '\t']).filter(|device| !device.is_empty());
         Ok(Options {
             action,
             devices: devices.map(str::to_owned).collect(),
             key,
+            node: if text("nodename").is_empty() { text("plug") } else { text("nodename") }
+                .to_owned(),
             plug: text("plug").to_owned(),
             hashed,
             persistent: given.is_on("aptpl"),

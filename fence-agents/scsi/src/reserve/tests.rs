@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::*;
 use crate::scsi::{Response, encode};
 
+mod multipath;
 mod nvme;
 
 const GOOD: u8 = 0;
@@ -19,6 +20,8 @@ struct Simulated {
     /// Paths that have not been told yet what others did to them.
     news: BTreeSet<u8>,
     cannot_abort: bool,
+    /// Paths that answer NOT READY, with the qualifier.
+    not_ready: BTreeMap<u8, u8>,
     commands: u32,
 }
 
@@ -45,7 +48,10 @@ impl Simulated {
                 if victims.is_empty() {
                     return CONFLICT;
                 }
-                for victim in victims {
+                // A holder that preempts its own key stays registered.
+                let is_holder =
+                    self.holder.is_some_and(|(holder, _)| self.keys.get(&holder) == Some(&other));
+                for victim in victims.into_iter().filter(|victim| !is_holder || *victim != path) {
                     self.keys.remove(&victim);
                     self.news.insert(victim);
                     if self.holder.is_some_and(|(holder, _)| holder == victim) {
@@ -60,6 +66,13 @@ impl Simulated {
 
     fn answer(&mut self, path: u8, request: &Request) -> Response {
         self.commands += 1;
+        if let Some(qualifier) = self.not_ready.get(&path) {
+            return Response {
+                status: CHECK_CONDITION,
+                sense: vec![0x72, 2, 4, *qualifier],
+                data: vec![],
+            };
+        }
         if self.news.remove(&path) {
             return Response {
                 status: CHECK_CONDITION,

@@ -33,3 +33,15 @@ fn a_node_that_is_not_in_the_cluster_has_no_key() {
     assert!(Cluster::parse("").key("alpha", true).unwrap_err().contains("cluster_name"));
     assert!(Cluster::parse("totem.cluster_name (str) = x").local_key(false).is_err());
 }
+
+#[test]
+fn a_key_derived_from_the_plug_is_removed_as_well_unless_it_is_that_of_a_node() {
+    let cluster = Cluster::parse(NODELIST);
+    let key = |node| cluster.key(node, true).unwrap();
+    let keys = |plug| cluster.possible_keys("beta", plug, true).unwrap();
+    assert_eq!(keys("beta.example"), [key("beta"), key("beta.example")]);
+    for plug in ["", "beta", "alpha"] {
+        assert_eq!(keys(plug), [key("beta")], "{plug}");
+    }
+    assert_eq!(cluster.possible_keys("beta", "beta.example", false).unwrap(), [Key(0xddec_0001)]);
+}

@@ -14,6 +14,18 @@ fn options_mean_the_same_as_with_fence_scsi() {
 }
 
 #[test]
+fn nodename_takes_precedence_over_plug() {
+    for (text, node) in [
+        ("nodename=n1\nplug=n1.example", "n1"),
+        ("plug=n1.example\nnodename=", "n1.example"),
+        // With pcmk_host_argument=nodename and pcmk_host_map.
+        ("nodename=n1\nnodename=mapped", "mapped"),
+    ] {
+        assert_eq!(read(text).unwrap().node, node, "{text}");
+    }
+}
+
+#[test]
 fn wrong_values_are_named() {
     for (text, named) in [
         ("action=reboot", "use off"),
