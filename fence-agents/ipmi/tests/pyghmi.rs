@@ -34,7 +34,8 @@ class Bmc(pyghmi.ipmi.bmc.Bmc):
         return self.switch("on")
 
 bmc = Bmc({"ADMIN": "secret"}, port=0, address="127.0.0.1")
-print(bmc.serversocket.getsockname()[1], flush=True)
+bmc.port = bmc.serversocket.getsockname()[1]
+print(bmc.port, flush=True)
 bmc.listen()
 "#;
 
@@ -127,7 +128,6 @@ fn a_slow_and_busy_bmc_switches_the_power() {
             assert!(code == 1 && err.contains("wrong password"), "{delay_ms} ms, {only:?}: {err}");
         })
     });
-    for run in runs {
-        run.join().unwrap();
-    }
+    // All are joined first, so that no BMC outlives a failure.
+    assert!(runs.map(|run| run.join().is_ok()).iter().all(|passed| *passed));
 }

@@ -83,6 +83,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("python3-parallax", "/usr/lib/python3/dist-packages/parallax"),
     ("python3-pkg-resources", "/usr/lib/python3/dist-packages/pkg_resources"),
     ("python3-pycurl", "/usr/share/doc/python3-pycurl"),
+    ("python3-pyghmi", "/usr/lib/python3/dist-packages/pyghmi"),
     ("python3-pyparsing", "/usr/lib/python3/dist-packages/pyparsing"),
     ("python3-requests", "/usr/lib/python3/dist-packages/requests"),
     ("python3-tornado", "/usr/lib/python3/dist-packages/tornado"),
