@@ -1,17 +1,24 @@
 //! `systole import`: takes over what another program's file describes.
 //!
-//! Each format has a module that fills in [`Found`]; nothing there asks a cluster. What cannot be taken over
-//! is named with its line.
+//! Each format has a module that applies the file to [`Found`], a copy of the cluster's CIB. Input that a module does
+//! not consume becomes a warning with its line: see [`words`] for pcs and crm, and [`yaml`] for Compose.
 
+mod agents;
 mod compose;
 mod crmsh;
+mod file;
 mod found;
+mod pasted;
 mod pcs;
 mod pcs_config;
+mod shell;
+#[cfg(test)]
+mod testing;
+mod words;
 mod yaml;
 
 use std::fs::{DirBuilder, File, Permissions};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -23,18 +30,16 @@ use crate::apply::{Asking, change_cib};
 use crate::cib::as_json;
 use crate::session::Session;
 use crate::{print_json, warn};
+use agents::Agents;
 use found::Found;
 
-/// The largest file that is read, in bytes.
-const FILE_MAX: u64 = 4 << 20;
-
-/// Adds what the file describes to the configuration, after previewing the effects. What exists with the same
-/// name is replaced. Exit status: 0 imported or already up to date, 10 changes pending (dry run), 11
+/// Adds what the file describes to the configuration, after previewing the effects. A definition
+/// replaces the one with the same name; commands of pcs and crm have the effect that they have there. Exit status: 0 imported or already up to date, 10 changes pending (dry run), 11
 /// declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Compose file, the output of 'crm configure show' or 'pcs config', or commands of 'pcs' as it prints them
-    /// with --output-format=cmd; `-` for standard input
+    /// A Compose file, the output of 'crm configure show' or 'pcs config', or a script with commands of 'pcs' or
+    /// 'crm configure'; `-` for standard input
     file: PathBuf,
     /// What the file is (default: decided by its content)
     #[arg(long, value_enum)]
@@ -52,7 +57,7 @@ pub(crate) struct Args {
 enum Format {
     /// A file for Docker Compose or podman-compose
     Compose,
-    /// What 'crm configure show' prints
+    /// What 'crm configure show' prints, or commands of 'crm configure'
     Crm,
     /// Commands of pcs
     Pcs,
@@ -61,20 +66,35 @@ enum Format {
 }
 
 impl Format {
-    fn of(text: &str) -> Option<Format> {
-        let lines = || text.lines().map(str::trim_end).filter(|line| !line.trim().is_empty());
-        let begins = |words: &[&str]| {
-            let mut lines = lines().filter(|line| !line.starts_with('#'));
-            lines.any(|line| line.split_whitespace().next().is_some_and(|w| words.contains(&w)))
+    /// `repaired` is the text without prompts.
+    fn of(text: &str, repaired: &str) -> Option<Format> {
+        let begins_services = |line: &str| {
+            let rest = line.trim_start_matches(['"', '\'']).strip_prefix("services");
+            rest.is_some_and(|rest| rest.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
         };
-        if lines().any(|line| line == "services:") {
+        let mut content = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let first =
+            content.find(|line| !line.starts_with('#') && *line != "---").unwrap_or_default();
+        let is_json =
+            first.starts_with('{') && text.split(['{', ',']).any(|key| begins_services(key.trim()));
+        // A script can write a Compose file, and a terminal session can include what pcs prints.
+        let creates = |line: &str| line.contains(" create ") && shell::mentions(line, "pcs");
+        let defines = |line: &str| line.split_whitespace().next().is_some_and(crmsh::is_definition);
+        let is_script = first.starts_with("pcs ") || text.starts_with("#!");
+        let has_services = begins_services(first) || text.lines().any(begins_services);
+        if is_json || (has_services && !is_script) {
             Some(Format::Compose)
-        } else if lines().any(pcs_config::is_mark) {
+        } else if repaired.lines().any(creates) {
+            Some(Format::Pcs)
+        } else if text.lines().any(pcs_config::is_mark) {
             Some(Format::PcsConfig)
-        } else if begins(&["pcs"]) {
+        } else if repaired.lines().any(|line| line.starts_with("primitive ")) {
+            Some(Format::Crm)
+        } else if shell::mentions(repaired, "pcs") {
             Some(Format::Pcs)
         } else {
-            begins(&["primitive", "property", "node", "group"]).then_some(Format::Crm)
+            (shell::mentions(repaired, "crm") || repaired.lines().any(defines))
+                .then_some(Format::Crm)
         }
     }
 }
@@ -86,44 +106,42 @@ impl Args {
     }
 }
 
-fn read(args: &Args) -> anyhow::Result<Found> {
+fn read(args: &Args, mut found: Found) -> anyhow::Result<Found> {
     let shown = args.file.display();
-    let mut text = String::new();
-    let input: Box<dyn Read> = match args.file == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(File::open(&args.file).with_context(|| format!("cannot read {shown}"))?),
-    };
-    let read = input.take(FILE_MAX + 1).read_to_string(&mut text);
-    let size = read.with_context(|| format!("cannot read {shown}"))?;
-    ensure!(size as u64 <= FILE_MAX, "{shown} is larger than {} MiB", FILE_MAX >> 20);
+    let text = file::read(&args.file)?;
     ensure!(
         !text.trim_start().starts_with('<'),
         "{shown} is XML: use 'systole apply' for a CIB or a part of one"
     );
-    let format = args.format.or_else(|| Format::of(&text)).with_context(|| {
+    let mut repairs = Vec::new();
+    let repaired = pasted::repaired(&text, crmsh::is_statement, &mut repairs);
+    let format = args.format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
         format!(
             "{shown} is neither a Compose file nor one of crm or pcs; say with --format what it is"
         )
     })?;
-    let found = match format {
-        Format::Compose => compose::read(&text, &args.file, &args.compose),
-        Format::Crm => Ok(crmsh::read(&text)),
-        Format::Pcs => pcs::read(&text),
-        Format::PcsConfig => pcs_config::read(&text),
+    if matches!(format, Format::Crm | Format::Pcs) {
+        found.notes = repairs;
+    }
+    let done = match format {
+        Format::Compose => compose::read(&mut found, &text, &args.file, &args.compose),
+        Format::Crm => crmsh::read(&mut found, &repaired, &Agents::installed()),
+        Format::Pcs => pcs::read(&mut found, &repaired, &mut Agents::installed()),
+        Format::PcsConfig => pcs_config::read(&mut found, &text),
     };
-    found.with_context(|| format!("cannot import {shown}"))
+    done.with_context(|| format!("cannot import {shown}"))?;
+    Ok(found)
 }
 
 /// Prints what the file describes.
 pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
-    let mut found = read(args)?;
-    found.uncover(None);
+    let mut found = read(args, Found::without_cluster())?;
+    let cib = found.finish(None)?;
     found.notes.iter().for_each(|note| warn(json, note));
     for (path, _) in &found.files {
         let path = path.display();
         warn(json, &format!("a resource needs {path}, which is not written with --print"));
     }
-    let cib = found.with_properties()?;
     if json {
         found.steps.iter().for_each(|step| tell!(json, "next step: {step}"));
         print_json(&as_json(cib.root()));
@@ -135,9 +153,9 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
 }
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
-    let mut found = read(args)?;
-    let (before, info) = (session.cib()?, session.info()?);
-    let after = found.added_to(&before, &info)?;
+    let before = session.cib()?;
+    let mut found = read(args, Found::in_cluster(&before, session.info()?))?;
+    let after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
     let status = change_cib(session, &before, &after, &args.asking)?;
     if status == 0 {
@@ -181,11 +199,28 @@ mod tests {
 
     #[test]
     fn the_format_is_recognized_by_the_content() {
-        assert_eq!(Format::of("# x\nversion: '3'\nservices:\n  a:\n"), Some(Format::Compose));
-        assert_eq!(Format::of("node 1: a\nprimitive vip IPaddr2\n"), Some(Format::Crm));
-        assert_eq!(Format::of("#!/bin/sh\npcs resource create a b\n"), Some(Format::Pcs));
-        assert_eq!(Format::of("# pcs config\nCluster Name: shop\n"), Some(Format::PcsConfig));
-        assert_eq!(Format::of("  Resources:\n   Clone: a\n"), Some(Format::PcsConfig));
-        assert_eq!(Format::of("hello\n"), None);
+        use Format::{Compose, Crm, Pcs, PcsConfig};
+        for (text, expected) in [
+            ("# x\nversion: '3'\nservices:\n  a:\n", Some(Compose)),
+            ("services:  # all\n  a: {command: x; pcs resource create a}\n", Some(Compose)),
+            ("{\n\t\"name\": \"a\",\n\t\"services\" : {}}", Some(Compose)),
+            ("node 1: a\nprimitive vip IPaddr2\n", Some(Crm)),
+            ("location l vip 5: a\n", Some(Crm)),
+            ("sudo crm -F configure primitive a Dummy\n", Some(Crm)),
+            ("crm(live)configure# primitive a Dummy\n", Some(Crm)),
+            ("#!/bin/sh\npcs resource create a b\n", Some(Pcs)),
+            ("PCS='/usr/sbin/pcs -f x'\n$PCS property set a=b\n", Some(Pcs)),
+            (
+                "[root@a ~]# pcs resource create a b\n[root@a ~]# pcs config\nResources:\n",
+                Some(Pcs),
+            ),
+            ("# pcs property set a=b\n", Some(Pcs)),
+            ("# pcs config\nCluster Name: shop\n", Some(PcsConfig)),
+            ("  Resources:\n   Clone: a\n", Some(PcsConfig)),
+            ("hello\n", None),
+        ] {
+            let repaired = pasted::repaired(text, crmsh::is_statement, &mut Vec::new());
+            assert_eq!(Format::of(text, &repaired), expected, "{text}");
+        }
     }
 }

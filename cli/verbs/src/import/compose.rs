@@ -6,6 +6,8 @@
 //!
 //! Source: the Compose Specification.
 
+mod env_file;
+mod environment;
 mod service;
 mod variables;
 
@@ -13,17 +15,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
+use cib_xml::{Node, NodeId};
 use clap::ValueEnum;
 use cli_operator::edit::xml_id;
 
-use super::found::Found;
+use super::file;
+use super::found::{Found, REPLICAS_MAX};
 use super::yaml::{self, Part};
 use service::Service;
-use variables::Variables;
+use variables::{Values, Variables};
 
 /// The folder for the environment and the commands of containers, which others must not read.
 const ENVIRONMENT: &str = "/etc/systole/compose";
+/// The most characters in the name of a project or service. They are repeated in many ids.
+const NAME_MAX: usize = 128;
 /// What to do about a file with parts that are elsewhere.
 const ONE_FILE: &str = "write all into one file with 'docker compose config', and import that";
 
@@ -54,9 +60,21 @@ struct Project {
     /// Where named volumes go.
     volumes: PathBuf,
     variables: Variables,
-    /// The file's secrets and configs, with their files.
-    files: Vec<(String, String)>,
+    /// The files of `secrets.NAME` and `configs.NAME`.
+    files: BTreeMap<String, String>,
 }
+
+/// An error that ends the import. Other errors in a service only leave that service out.
+#[derive(Debug)]
+struct Fatal(anyhow::Error);
+
+impl std::fmt::Display for Fatal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:#}", self.0)
+    }
+}
+
+impl std::error::Error for Fatal {}
 
 /// A name that resources, networks and folders can have.
 fn plain(name: &str) -> String {
@@ -66,13 +84,21 @@ fn plain(name: &str) -> String {
     kept.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_owned()
 }
 
-pub(super) fn read(text: &str, file: &Path, options: &Options) -> anyhow::Result<Found> {
+pub(super) fn read(
+    found: &mut Found,
+    text: &str,
+    file: &Path,
+    options: &Options,
+) -> anyhow::Result<()> {
     let folder = match file.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => std::path::absolute(parent)?,
         None => std::env::current_dir()?,
     };
-    let variables = Variables::of(&folder);
-    let mut found = read_with(text, folder, variables, options)?;
+    let variables = variables_of(&folder, &mut found.notes)?;
+    if variables.get("COMPOSE_FILE").is_some_and(|files| files.contains(':')) {
+        found.notes.push(format!("the other files in COMPOSE_FILE are not read; {ONE_FILE}"));
+    }
+    read_with(found, text, folder, variables, options)?;
     // Compose reads one beside a file with the usual name.
     let is_usual = |stem: &OsStr| stem == "compose" || stem == "docker-compose";
     let is_usual = file.file_stem().is_some_and(is_usual);
@@ -80,28 +106,68 @@ pub(super) fn read(text: &str, file: &Path, options: &Options) -> anyhow::Result
     for other in others.iter().filter(|other| is_usual && other.exists()) {
         found.notes.push(format!("{} is not read; {ONE_FILE}", other.display()));
     }
-    Ok(found)
+    Ok(())
+}
+
+/// The variables of the environment, and those in the file `.env` that it does not have.
+fn variables_of(folder: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variables> {
+    let outer = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let (mut variables, mut own) = (Variables::new(outer.collect()), Values::new());
+    let path = folder.join(".env");
+    // Python's virtual environments are directories that often have this name.
+    if !path.is_dir() && !path.try_exists().is_ok_and(|exists| !exists) {
+        env_file::parse(&path.to_string_lossy(), &file::read(&path)?, &variables, &mut own, notes)?;
+    }
+    own.append(&mut variables.known);
+    variables.known = own;
+    Ok(variables)
+}
+
+fn project_name(
+    root: &Part,
+    folder: &Path,
+    variables: &Variables,
+    options: &Options,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<String> {
+    let written = root.get("name").and_then(|part| Some((part.line, part.text()?)));
+    let written = written.map(|(line, text)| {
+        variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
+    });
+    let candidates = [
+        options.project.clone(),
+        variables.get("COMPOSE_PROJECT_NAME").map(str::to_owned),
+        written.transpose()?,
+        folder.file_name().map(|name| name.to_string_lossy().into_owned()),
+    ];
+    let name =
+        plain(&candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default());
+    ensure!(!name.is_empty(), "the project has no name; give it one with --project");
+    ensure!(name.len() <= NAME_MAX, "the name of the project has more than {NAME_MAX} characters");
+    Ok(name)
 }
 
 fn read_with(
+    found: &mut Found,
     text: &str,
     folder: PathBuf,
-    variables: Variables,
+    mut variables: Variables,
     options: &Options,
-) -> anyhow::Result<Found> {
-    let mut found = Found::new();
-    let mut root = yaml::read(text)?;
-    root.replace(&mut |line, text| variables.fill_in(line, text, &mut found.notes));
-    let by_folder = || folder.file_name().map(|name| name.to_string_lossy().into_owned());
-    let known = variables.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
-    let known = known.or_else(|| root.get("name")?.text()).map(str::to_owned);
-    let given = options.project.clone().or(known);
-    let name = plain(&given.or_else(by_folder).unwrap_or_default());
-    ensure!(!name.is_empty(), "the project has no name; give it one with --project");
-    let files = ["secrets", "configs"].into_iter().filter_map(|kind| root.get(kind));
-    let files = files
-        .flat_map(Part::entries)
-        .filter_map(|(name, part)| Some((name.clone(), part.get("file")?.text()?.to_owned())));
+) -> anyhow::Result<()> {
+    let notes = &mut found.notes;
+    let mut root = yaml::read(text, notes)?;
+    let name = project_name(&root, &folder, &variables, options, notes)?;
+    variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    root.replace(&mut |line, text| {
+        variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
+    })?;
+    let files = ["secrets", "configs"].into_iter().flat_map(|kind| {
+        let all = root.get(kind).into_iter().flat_map(Part::entries);
+        all.filter_map(move |(name, part)| {
+            Some((format!("{kind}.{name}"), part.get("file")?.text()?.to_owned()))
+        })
+    });
     let project = Project {
         files: files.collect(),
         volumes: options.volumes.join(&name),
@@ -110,85 +176,128 @@ fn read_with(
         variables,
     };
     let services = root.get("services").context("it has no services")?;
-    let jobs = jobs(services);
-    let profiles = project.variables.get("COMPOSE_PROFILES").unwrap_or_default();
-    let mut kept = Vec::new();
-    for (name, part) in services.entries() {
-        let reason = if !is_asked_for(part, profiles) {
-            Some("it only runs if COMPOSE_PROFILES has one of its profiles".to_owned())
-        } else if jobs.contains(name.as_str()) {
-            Some("it is a job that ends, and a cluster would start it again and again; run it by hand".to_owned())
-        } else {
-            match Service::read(&project, name, part) {
-                Ok(service) => {
-                    kept.push(service);
-                    None
-                }
-                Err(reason) => Some(format!("{reason:#}")),
-            }
-        };
-        let note = |why| format!("line {}: the service {name} is left out: {why}", part.line);
-        found.notes.extend(reason.map(note));
+    let kept = kept(&project, services, notes)?;
+    for (service, line) in &kept {
+        let done =
+            found.whole(*line, |found| add(found, &project, service, options, kept.len() > 1));
+        done.with_context(|| format!("line {line}: the service {}", service.name))?;
     }
-    ensure!(!kept.is_empty(), "no service can be taken over: {}", found.notes.join("; "));
-    kept.iter()
-        .try_for_each(|service| add(&mut found, &project, service, options, kept.len() > 1))?;
-    constrain(&mut found, &project, &kept);
-    prepare(&mut found, &project, &kept, options);
-    found.notes.extend(left_out_of(&kept).into_iter().chain(left_out(&root)));
+    let kept: Vec<Service> = kept.into_iter().map(|(service, _)| service).collect();
+    found.whole(services.line, |found| constrain(found, &project, &kept))?;
+    prepare(found, &project, &kept, options);
+    found.notes.extend(left_out(&root));
     // Several services can have the same part of the file.
     let mut known = BTreeSet::new();
     found.notes.retain(|note| known.insert(note.clone()));
-    Ok(found)
+    Ok(())
 }
 
-/// Whether a service runs with these profiles.
-fn is_asked_for(service: &Part, profiles: &str) -> bool {
-    let own = service.get("profiles").map(Part::items).unwrap_or_default();
-    let is_known =
-        |name: &str| profiles.split(',').any(|known| ["*", name].contains(&known.trim()));
-    own.is_empty() || own.iter().filter_map(Part::text).any(is_known)
-}
-
-/// The settings of services that are left out, each with all services that have it.
-fn left_out_of(services: &[Service]) -> Vec<String> {
-    let mut all: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for service in services {
-        let place = format!("{} (line {})", service.name, service.line);
-        service.left.iter().for_each(|key| all.entry(key).or_default().push(place.clone()));
-    }
-    all.iter().map(|(key, places)| format!("{key} is left out of {}", places.join(", "))).collect()
-}
-
-/// The same for the rest of the file.
-fn left_out(root: &Part) -> Vec<String> {
-    const READ: [&str; 7] =
-        ["configs", "name", "networks", "secrets", "services", "version", "volumes"];
-    let others = root.entries().iter().filter(|(key, _)| !READ.contains(&key.as_str()));
-    let others = others.filter(|(key, _)| !key.starts_with("x-"));
-    let note =
-        |(key, part): &(String, Part)| format!("line {}: {key} is left out; {ONE_FILE}", part.line);
-    let mut notes: Vec<String> = others.map(note).collect();
-    for (kind, usual, instead) in [
-        ("network", ["bridge", "false"], "all services share one network"),
-        ("volume", ["local", "true"], "it becomes a folder"),
-    ] {
-        for (name, part) in root.get(&format!("{kind}s")).into_iter().flat_map(Part::entries) {
-            let is_usual = |value: &Part| value.text().is_some_and(|text| usual.contains(&text));
-            let settings = part.entries().iter().filter(|(key, value)| {
-                !["name", "labels"].contains(&key.as_str()) && !is_usual(value)
-            });
-            let settings: Vec<&str> = settings.map(|(key, _)| key.as_str()).collect();
-            if !settings.is_empty() {
-                notes.push(format!(
-                    "line {}: of the {kind} {name}, this is left out: {}; {instead}",
-                    part.line,
-                    settings.join(", ")
-                ));
+/// The services that can run in a cluster, with their lines.
+fn kept(
+    project: &Project,
+    services: &Part,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Vec<(Service, usize)>> {
+    let jobs = jobs(services);
+    let profiles = project.variables.get("COMPOSE_PROFILES").unwrap_or_default();
+    let profiles: BTreeSet<&str> = profiles.split(',').map(str::trim).collect();
+    let (mut kept, mut containers) = (Vec::new(), 0_u32);
+    for (name, part) in services.entries() {
+        let line = part.line;
+        ensure!(
+            name.len() <= NAME_MAX,
+            "line {line}: the name of the service has more than {NAME_MAX} characters"
+        );
+        let service = if !is_asked_for(part, &profiles) {
+            Err(anyhow!("it only runs if COMPOSE_PROFILES has one of its profiles"))
+        } else if jobs.contains(name.as_str()) {
+            Err(anyhow!(
+                "it is a job that ends, and a cluster would start it again and again; run it by hand"
+            ))
+        } else {
+            Service::read(project, name, part)
+        };
+        match service {
+            Ok(service) => {
+                containers = containers.saturating_add(service.replicas);
+                ensure!(
+                    containers <= REPLICAS_MAX,
+                    "line {line}: with the replicas of the service {name}, the project has more than \
+                     {REPLICAS_MAX} containers, which is the limit"
+                );
+                kept.push((service, line));
+            }
+            Err(error) if error.is::<Fatal>() => return Err(error),
+            Err(why) => {
+                part.accept();
+                notes.push(format!("line {line}: the service {name} is left out: {why:#}"));
             }
         }
     }
-    notes
+    ensure!(
+        !kept.is_empty(),
+        "no service can be imported: {}",
+        notes[..notes.len().min(20)].join("; ")
+    );
+    Ok(kept)
+}
+
+/// Whether a service runs with these profiles.
+fn is_asked_for(service: &Part, profiles: &BTreeSet<&str>) -> bool {
+    let own: Vec<&str> =
+        service.get("profiles").into_iter().flat_map(Part::items).filter_map(Part::text).collect();
+    own.is_empty() || profiles.contains("*") || own.iter().any(|name| profiles.contains(name))
+}
+
+/// Warnings about everything that has not been used.
+fn left_out(root: &Part) -> Vec<String> {
+    root.get("version").inspect(|version| version.accept());
+    let mut notes = Vec::new();
+    for (kind, driver) in [("networks", "bridge"), ("volumes", "local")] {
+        let all = root.get(kind).map(Part::entries).unwrap_or_default();
+        for (key, value) in all.iter().flat_map(|(_, part)| part.entries()) {
+            value.expect(&[if key == "driver" { driver } else { "false" }]);
+        }
+        if let ("networks", [_, (_, second), ..]) = (kind, all) {
+            notes.push(format!(
+                "line {}: the networks become one, in which all services reach each other",
+                second.line
+            ));
+        }
+    }
+    // For each setting, the services that have it.
+    let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (line, keys) in root.unused() {
+        let keys: Vec<String> =
+            keys.into_iter().map(|key| key.chars().take(NAME_MAX).collect()).collect();
+        let path = keys.join(".");
+        match &keys.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["services", service, setting @ ..] if !setting.is_empty() => {
+                settings
+                    .entry(setting.join("."))
+                    .or_default()
+                    .push(format!("{service} (line {line})"));
+            }
+            [kind @ ("networks" | "volumes"), name, setting @ ..] if !setting.is_empty() => {
+                let instead = if *kind == "networks" {
+                    "all services share one network"
+                } else {
+                    "it becomes a directory"
+                };
+                let (kind, setting) = (kind.trim_end_matches('s'), setting.join("."));
+                notes.push(format!(
+                    "line {line}: of the {kind} {name}, this is left out: {setting}; {instead}"
+                ));
+            }
+            ["include"] => notes.push(format!("line {line}: include is left out; {ONE_FILE}")),
+            _ => notes.push(format!("line {line}: {path} is left out")),
+        }
+    }
+    let settings = settings.into_iter().map(|(key, mut places)| {
+        places.dedup();
+        format!("{key} is left out of {}", places.join(", "))
+    });
+    settings.chain(notes).collect()
 }
 
 /// The name of an image with its registry: without one, Compose means Docker Hub, and Podman none.
@@ -222,10 +331,12 @@ fn add(
     has_others: bool,
 ) -> anyhow::Result<()> {
     let id = id(project, &service.name);
-    let section = found.section("resources");
-    let bundle = found.element(section, "bundle", &[("id", &id)]);
-    found.pairs(bundle, "meta_attributes", &id, &["target-role=Stopped".to_owned()])?;
-    found.stopped.push(id.clone());
+    let old = found.find(&id).map(Node::id);
+    let bundle = found.entry("resources", "bundle", &id)?;
+    match old {
+        Some(old) => keep_own_settings(found, old, bundle),
+        None => found.pairs(bundle, "meta_attributes", &["target-role=Stopped".to_owned()])?,
+    }
     let network = match &service.network {
         Some(own) => own,
         None if has_others => &project.name,
@@ -257,10 +368,15 @@ fn add(
         ("run-command", &service.command),
     ];
     found.element(bundle, engine, &container);
-    if !service.ports.is_empty() {
+    // Compose has nothing like the addresses of replicas, so those that the cluster has are kept.
+    let addresses =
+        old.and_then(|old| found.doc.node(old).child("network")).into_iter().flat_map(Node::attrs);
+    let addresses: Vec<String> = addresses.map(|(name, value)| format!("{name}={value}")).collect();
+    if !service.ports.is_empty() || !addresses.is_empty() {
         let network = found.element(bundle, "network", &[]);
+        found.set_written(network, &addresses)?;
         for (port, inner) in &service.ports {
-            let own = format!("{id}-port-{port}");
+            let own = found.free_id(&format!("{id}-port-{port}"));
             let mapping = match port.contains('-') {
                 true => vec![("id", &*own), ("range", port)],
                 false => vec![("id", &*own), ("port", port), ("internal-port", inner)],
@@ -271,7 +387,7 @@ fn add(
     if !service.volumes.is_empty() {
         let storage = found.element(bundle, "storage", &[]);
         for (at, volume) in (0..).zip(&service.volumes) {
-            let own = format!("{id}-volume-{at}");
+            let own = found.free_id(&format!("{id}-volume-{at}"));
             let [source, target, options] = volume.each_ref().map(String::as_str);
             let mapping = [
                 ("id", &*own),
@@ -286,30 +402,67 @@ fn add(
     Ok(())
 }
 
+/// Moves what a Compose file cannot express, such as whether it is stopped, from the cluster's bundle to the new one.
+fn keep_own_settings(found: &mut Found, old: NodeId, new: NodeId) {
+    let description = found.doc.node(old).attr("description").unwrap_or_default().to_owned();
+    found.set(new, &[("description", &description)]);
+    let blocks =
+        found.doc.node(old).children().filter(|child| child.name().ends_with("_attributes"));
+    for block in blocks.map(Node::id).collect::<Vec<_>>() {
+        found.move_to(new, block, None);
+    }
+}
+
 /// Starts services after those that they depend on, and keeps all of them on one node.
-fn constrain(found: &mut Found, project: &Project, services: &[Service]) {
-    let is_kept = |name: &String| services.iter().any(|service| service.name == *name);
-    let anchor = services.iter().find(|service| !service.needs.iter().any(is_kept));
+fn constrain(found: &mut Found, project: &Project, services: &[Service]) -> anyhow::Result<()> {
+    let names: BTreeSet<&String> = services.iter().map(|service| &service.name).collect();
+    let anchor =
+        services.iter().find(|service| !service.needs.iter().any(|name| names.contains(name)));
     for service in services {
         let own = id(project, &service.name);
-        let needs: Vec<&String> = service.needs.iter().filter(|name| is_kept(name)).collect();
+        let (needs, missing): (Vec<&String>, Vec<&String>) =
+            service.needs.iter().partition(|name| names.contains(name));
+        for name in missing {
+            found.notes.push(format!(
+                "{} does not wait for the service {name}, which is not imported",
+                service.name
+            ));
+        }
         for name in &needs {
             let other = id(project, name);
-            let order = format!("order-{other}-{own}");
-            found.constraint("rsc_order", &[("id", &order), ("first", &other), ("then", &own)]);
+            relate(found, "order", [("first", &other), ("then", &own)], "")?;
         }
         let with = match needs.is_empty() {
             false => needs,
             true => anchor.iter().map(|a| &a.name).filter(|name| **name != service.name).collect(),
         };
         for name in with.into_iter().filter(|_| service.replicas == 1) {
-            let other = id(project, name);
-            let together = format!("colocation-{own}-{other}");
-            let attributes =
-                [("id", &*together), ("rsc", &own), ("with-rsc", &other), ("score", "INFINITY")];
-            found.constraint("rsc_colocation", &attributes);
+            relate(
+                found,
+                "colocation",
+                [("rsc", &own), ("with-rsc", &id(project, name))],
+                "INFINITY",
+            )?;
         }
     }
+    Ok(())
+}
+
+/// Adds a constraint, unless an earlier import has: the user may have adjusted that one.
+fn relate(
+    found: &mut Found,
+    kind: &str,
+    resources: [(&str, &str); 2],
+    score: &str,
+) -> anyhow::Result<()> {
+    let id = format!("{kind}-{}-{}", resources[0].1, resources[1].1);
+    let is_same = |known: Node<'_>| resources.iter().all(|(name, id)| known.attr(name) == Some(id));
+    if !found.find(&id).is_some_and(is_same) {
+        let id = found.free_id(&id);
+        let new = found.entry("constraints", &format!("rsc_{kind}"), &id)?;
+        found.set(new, &[resources[0], resources[1], ("score", score)]);
+    }
+    Ok(())
 }
 
 /// Says what the nodes need before the services can start.
@@ -346,188 +499,4 @@ fn prepare(found: &mut Found, project: &Project, services: &[Service], options: 
 }
 
 #[cfg(test)]
-mod tests {
-    use cib_xml::Style;
-
-    use super::*;
-
-    const TEXT: &str = r#"
-x-common: &common
-  restart: always
-  logging: {driver: none}
-services:
-  web:
-    <<: *common
-    image: shop:${TAG:-3}
-    command: ["serve", "--port", "80"]
-    ports: ["8080:80", "127.0.0.1:9000:9000", "53:53/udp"]
-    environment:
-      MODE: production
-      GREETING: hello world
-      DB_PASS: geheim
-      TLS_KEY: "geheim\ngeheim"
-    volumes: ["./site:/site:ro", "media:/media"]
-    depends_on:
-      db: {condition: service_healthy}
-      migrate: {condition: service_completed_successfully}
-  db:
-    image: postgres:17
-    container_name: shop_db
-    volumes: [{type: volume, source: data, target: /var/lib/postgresql}]
-  cache: {image: redis, user: "5"}
-  migrate: {image: shop}
-  tools: {image: shop, profiles: [debug]}
-  own: {build: .}
-"#;
-
-    fn options() -> Options {
-        Options { engine: Engine::Podman, volumes: "/srv".into(), project: None }
-    }
-
-    fn found(text: &str) -> anyhow::Result<Found> {
-        read_with(text, "/home/ann/Shop".into(), Variables::default(), &options())
-    }
-
-    #[test]
-    fn services_become_bundles_on_one_node() {
-        let found = found(TEXT).unwrap();
-        let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-        for part in [
-            "<bundle id=\"shop-web\"><meta_attributes",
-            "image=\"docker.io/library/shop:3\" replicas=\"1\" network=\"shop\"",
-            "--publish=127.0.0.1:9000:9000 --publish=53:53/udp --network-alias=web \
-             --env-file=/etc/systole/compose/shop-web.env\"",
-            "run-command=\"serve --port 80\"",
-            "port=\"8080\" internal-port=\"80\"",
-            "source-dir=\"/home/ann/Shop/site\" target-dir=\"/site\" options=\"ro\"",
-            "source-dir=\"/srv/shop/data\" target-dir=\"/var/lib/postgresql\"",
-            "--network-alias=db --network-alias=shop_db",
-            "first=\"shop-db\" then=\"shop-web\"",
-            "rsc=\"shop-web\" with-rsc=\"shop-db\" score=\"INFINITY\"",
-            "rsc=\"shop-cache\" with-rsc=\"shop-db\" score=\"INFINITY\"",
-            "--user=5",
-        ] {
-            assert!(xml.contains(part), "no {part} in {xml}");
-        }
-        assert!(!xml.contains("geheim") && !xml.contains("migrate"), "{xml}");
-        let environment = "MODE=production\nGREETING=hello world\nDB_PASS=geheim\n";
-        assert_eq!(found.files[0].1, environment);
-        let notes = found.notes.join("\n");
-        for part in [
-            "the service migrate is left out: it is a job",
-            "the service tools is left out: it only runs if",
-            "the service own is left out: it has no image",
-            "logging",
-            "of the service web, the variable TLS_KEY is left out",
-        ] {
-            assert!(notes.contains(part), "no {part} in {notes}");
-        }
-        assert!(
-            !notes.contains("geheim") && found.steps[0].ends_with("podman network create shop")
-        );
-    }
-
-    #[test]
-    fn values_arrive_as_compose_has_them() {
-        let file = std::env::temp_dir().join(format!("systole-compose-{}.env", std::process::id()));
-        std::fs::write(&file, "QUOTED=\"a b\"\nPLAIN=c # d\n").unwrap();
-        let text = format!(
-            "services:\n  a:\n    image: x\n    environment: {{HERE: , EMPTY: ''}}\n    read_only: True\n    \
-             extra_hosts: {{db: 192.0.2.1}}\n    env_file: {}\n  b: {{image: x, network_mode: 'service:a'}}\n  \
-             c: {{image: 'x # y'}}\n",
-            file.display()
-        );
-        let known = BTreeMap::from([("HERE".to_owned(), "1".to_owned())]);
-        let variables = Variables::from(known);
-        let found = read_with(&text, "/home/ann/Shop".into(), variables, &options()).unwrap();
-        std::fs::remove_file(&file).unwrap();
-        let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-        assert!(xml.contains("--read-only --add-host=db:192.0.2.1"), "{xml}");
-        assert_eq!(found.files[0].1, "QUOTED=a b\nPLAIN=c\nHERE=1\nEMPTY=\n");
-        let notes = found.notes.join("\n");
-        for part in ["the service b is left out", "the service c is left out", "are copied"] {
-            assert!(notes.contains(part), "no {part} in {notes}");
-        }
-    }
-
-    #[test]
-    fn what_is_different_in_a_cluster_is_said() {
-        let found = found(
-            "include: [more.yaml]
-services:
-  web:
-    image: example.org/web
-    env_file: [nowhere.env]
-    networks: {front: {aliases: [shop], ipv4_address: 192.0.2.7}, back: {ipv4_address: 192.0.3.7}}
-    volumes: [/cache]
-  own: {image: own, build: .}
-  queue: {image: ann/queue, profiles: [full]}
-  broken: {image: x, volumes: [':/data']}
-networks:
-  front: {internal: true}
-  back: {driver: bridge}
-volumes:
-  data: {driver_opts: {type: nfs}}
-",
-        )
-        .unwrap();
-        let notes = found.notes.join("\n");
-        for part in [
-            "line 1: include is left out",
-            "line 5: /home/ann/Shop/nowhere.env cannot be read",
-            "networks.ipv4_address is left out of web (line 4)\n",
-            "line 7: the volume /cache of web has no name",
-            "line 8: the image own is built here",
-            "line 9: the service queue is left out: it only runs if",
-            "line 10: the service broken is left out: nothing says what is mounted at /data",
-            "line 12: of the network front, this is left out: internal",
-            "line 15: of the volume data, this is left out: driver_opts",
-        ] {
-            assert!(notes.contains(part), "no {part} in {notes}");
-        }
-        assert_eq!(found.notes.len(), 9, "{notes}");
-        let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-        assert!(xml.contains("--network-alias=shop --network-alias=web"), "{xml}");
-        assert!(
-            xml.contains("image=\"own\"") && xml.contains("image=\"example.org/web\""),
-            "{xml}"
-        );
-    }
-
-    #[test]
-    fn commands_arrive_with_their_blanks_and_entrypoints_with_their_arguments() {
-        let found = found(
-            "services:
-  a: {image: x, command: sh -ec 'one && two'}
-  b: {image: x, entrypoint: [/bin/serve, --all], command: '--match=*.html'}
-",
-        )
-        .unwrap();
-        let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-        let file = "/etc/systole/compose/shop-a.sh";
-        assert!(xml.contains(&format!("run-command=\"sh -e {file}\"")), "{xml}");
-        assert!(xml.contains(&format!("source-dir=\"{file}\" target-dir=\"{file}\"")), "{xml}");
-        assert_eq!(found.files, [(PathBuf::from(file), "one && two\n".to_owned())]);
-        assert!(xml.contains("options=\"--entrypoint=/bin/serve "), "{xml}");
-        assert!(xml.contains("run-command=\"--all --match=*.html\""), "{xml}");
-    }
-
-    #[test]
-    fn profiles_and_the_name_can_come_from_variables() {
-        let known = [("COMPOSE_PROFILES", "x, full"), ("COMPOSE_PROJECT_NAME", "blog")];
-        let known = known.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let text = "services:\n  queue: {image: ann/queue, profiles: [full]}\n";
-        let variables = Variables::from(BTreeMap::from(known));
-        let found = read_with(text, "/home/ann/Shop".into(), variables, &options()).unwrap();
-        let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-        assert!(xml.contains("id=\"blog-queue\"") && found.notes.is_empty(), "{xml}");
-        assert!(xml.contains("image=\"docker.io/ann/queue\""), "{xml}");
-    }
-
-    #[test]
-    fn a_file_without_services_is_refused() {
-        assert!(found("volumes: {}").is_err());
-        assert!(found("services: {a: {build: .}}").err().unwrap().to_string().contains("no image"));
-        assert!(found("a: [").is_err());
-    }
-}
+mod tests;

@@ -1,95 +1,252 @@
-//! What a file describes, as a part of a CIB.
+//! The configuration that an import builds.
+//!
+//! Statements are applied one by one to a copy of the cluster's CIB, so they can refer to what the cluster has.
+//! Each is applied as a whole or left out with a warning. An element of the cluster is only replaced by one of the
+//! same kind and id, in its place, and the resources in it are kept.
 
+mod options;
+mod resources;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
-use cli_operator::agents::named;
-use cli_operator::change::{OWN_OPTIONS, after, with_file};
-use cli_operator::edit::{add_pairs, fill, free_id, pair, pairs_of, xml_id};
-use cli_operator::resource::find;
-use cli_operator::{node, property};
+use cli_operator::edit::{KINDS, pair, xml_id};
 use crm_api::Info;
 
-/// Attributes of an operation; anything else is a parameter of the agent.
-const OPERATION: [&str; 11] = [
-    "id",
-    "interval",
-    "timeout",
-    "description",
-    "start-delay",
-    "interval-origin",
-    "enabled",
-    "record-pending",
-    "role",
-    "on-fail",
-    "name",
-];
+use super::words::{WORDS_MAX, Words, one_of, shown};
+pub(super) use resources::Parts;
 
-/// What `crm` shows in place of a password.
-const HIDDEN: &str = "******";
-/// Elements whose id is that of another one, or the name of a user.
-const FOREIGN: [&str; 5] = ["acl_target", "acl_user", "obj_ref", "resource_ref", "role"];
+/// The most replicas of a bundle, and the most containers in a Compose file.
+pub(super) const REPLICAS_MAX: u32 = 1000;
+/// How long applying the statements of a file may take. Ordinary files need a fraction of a second.
+const TIME_MAX: Duration = Duration::from_secs(30);
+/// Elements whose id is that of another one, or the name of a user or node.
+const FOREIGN: [&str; 6] = ["acl_target", "acl_user", "node", "obj_ref", "resource_ref", "role"];
+/// The attributes by which a constraint names resources.
+pub(super) const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
-/// What a file describes.
+/// The cluster's CIB with what a file describes.
 pub(super) struct Found {
-    /// A `<configuration>` with sections.
-    doc: Doc,
-    /// Options of the cluster, as `NAME=VALUE`.
+    pub(super) doc: Doc,
+    configuration: NodeId,
+    /// Elements from this index on come from the file.
+    first_new: usize,
+    /// `None` without a cluster.
+    info: Option<Info>,
+    /// Whether a definition replaces the cluster's. Commands that create something do not.
+    pub(super) replaces: bool,
+    started: Instant,
+    /// The line of the current statement.
+    line: usize,
+    /// The old and the new version of what the current statement has replaced.
+    replaced: Vec<(NodeId, NodeId)>,
+    /// The elements to validate at the end of the current statement.
+    changed: Vec<NodeId>,
+    /// For each resource or pattern, the constraints that name it or once did.
+    constraints: BTreeMap<String, BTreeSet<NodeId>>,
+    /// Options of the cluster, as `NAME=VALUE`; an empty value removes one.
     pub(super) properties: Vec<String>,
-    /// The nodes of the cluster that it describes.
+    /// The nodes that the file names.
     pub(super) nodes: Vec<String>,
-    /// Permanent attributes: node, name and value.
-    pub(super) attributes: Vec<[String; 3]>,
-    /// What is not taken over, or not as it was.
+    /// Warnings: what is left out or changed.
     pub(super) notes: Vec<String>,
     /// Files that the resources need, to be written on this node for its administrator only.
     pub(super) files: Vec<(PathBuf, String)>,
     /// What is to be done afterwards.
     pub(super) steps: Vec<String>,
-    /// Resources that are created stopped, until their nodes are prepared.
-    pub(super) stopped: Vec<String>,
-}
-
-/// The parts of a resource, each as `NAME=VALUE`.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Parts {
-    pub(super) params: Vec<String>,
-    pub(super) meta: Vec<String>,
-    pub(super) utilization: Vec<String>,
-    /// Actions with their pairs.
-    pub(super) operations: Vec<(String, Vec<String>)>,
 }
 
 impl Found {
-    pub(super) fn new() -> Found {
-        Found {
-            doc: Doc::new("configuration"),
+    /// Starts with an empty configuration. References to what the file does not define are not checked.
+    pub(super) fn without_cluster() -> Found {
+        Found::new(cib_store::empty_cib(), None)
+    }
+
+    /// Starts with the CIB of a cluster.
+    pub(super) fn in_cluster(cib: &Doc, info: Info) -> Found {
+        Found::new(cib.clone(), Some(info))
+    }
+
+    fn new(mut doc: Doc, info: Option<Info>) -> Found {
+        let known = doc.root().child("configuration").map(Node::id);
+        let configuration =
+            known.unwrap_or_else(|| doc.append_element(doc.root_id(), "configuration"));
+        let constraints = doc.node(configuration).child("constraints");
+        let constraints: Vec<NodeId> =
+            constraints.into_iter().flat_map(Node::children).map(Node::id).collect();
+        let mut found = Found {
+            first_new: doc.arena_len(),
+            doc,
+            configuration,
+            info,
+            replaces: true,
+            started: Instant::now(),
+            line: 0,
+            replaced: Vec::new(),
+            changed: Vec::new(),
+            constraints: BTreeMap::new(),
             properties: Vec::new(),
             nodes: Vec::new(),
-            attributes: Vec::new(),
             notes: Vec::new(),
             files: Vec::new(),
             steps: Vec::new(),
-            stopped: Vec::new(),
-        }
+        };
+        constraints.into_iter().for_each(|constraint| found.index(constraint));
+        found
     }
 
-    /// Makes a change that is kept only if all of it succeeds.
+    /// Applies a statement if `read` consumes all of its words.
+    pub(super) fn statement(
+        &mut self,
+        line: usize,
+        words: &[String],
+        read: impl FnOnce(&mut Found, &mut Words<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        ensure!(words.len() <= WORDS_MAX, "it has more than {WORDS_MAX} words");
+        self.whole(line, |found| {
+            let mut words = Words::new(words);
+            read(found, &mut words)?;
+            words.end()
+        })
+    }
+
+    /// Warns that the statement that begins with these words is left out.
+    pub(super) fn left_out(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
+        let begin: Vec<String> = begin.iter().map(|word| shown(word)).collect();
+        self.notes.push(format!("line {line}: '{} …' is left out: {why:#}", begin.join(" ")));
+    }
+
+    /// Adds a warning about the current statement.
+    pub(super) fn note(&mut self, text: &str) {
+        self.notes.push(format!("line {}: {text}", self.line));
+    }
+
+    /// Makes a change that is kept only if all of it succeeds and the result is valid.
     pub(super) fn whole(
         &mut self,
+        line: usize,
         change: impl FnOnce(&mut Found) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let notes = self.notes.len();
+        self.ensure_in_time()?;
+        let (notes, properties, nodes) =
+            (self.notes.len(), self.properties.len(), self.nodes.len());
+        self.line = line;
         self.doc.begin();
-        let done = change(self);
+        let done = change(self).and_then(|()| self.conclude());
+        self.replaced.clear();
+        let changed = std::mem::take(&mut self.changed);
         if done.is_ok() {
             self.doc.commit();
+            changed.into_iter().for_each(|element| self.index(element));
         } else {
             self.doc.rollback();
             self.notes.truncate(notes);
+            self.properties.truncate(properties);
+            self.nodes.truncate(nodes);
         }
         done
+    }
+
+    fn ensure_in_time(&self) -> anyhow::Result<()> {
+        let seconds = TIME_MAX.as_secs();
+        ensure!(
+            self.started.elapsed() < TIME_MAX,
+            "importing it takes more than {seconds} seconds; split it into several files"
+        );
+        Ok(())
+    }
+
+    fn conclude(&mut self) -> anyhow::Result<()> {
+        for (old, new) in self.replaced.clone() {
+            let (old, new) = (self.doc.node(old), self.doc.node(new));
+            let lost: Vec<String> = settings(old).difference(&settings(new)).cloned().collect();
+            let (id, members) = (new.attr("id").unwrap_or_default().to_owned(), members(new));
+            let new = new.id();
+            if !lost.is_empty() {
+                let lost = lost.join(", ");
+                self.note(&format!(
+                    "the new definition of {id} removes what the cluster has for it: {lost}"
+                ));
+            }
+            // They were moved here before the other parts were added.
+            members.into_iter().for_each(|member| self.move_to(new, member, None));
+        }
+        self.changed.iter().try_for_each(|element| self.validate(self.doc.node(*element)))
+    }
+
+    /// Validates one element by itself, so that the time does not depend on the size of the CIB.
+    fn validate(&self, element: Node<'_>) -> anyhow::Result<()> {
+        let is_section = |node: &Node<'_>| self.is_section(node.id());
+        let Some(section) = successors(Some(element), |node| node.parent()).find(is_section) else {
+            return Ok(());
+        };
+        let mut alone = Found::without_cluster();
+        if let Some(schema) = self.doc.root().attr("validate-with").filter(|name| *name != "none") {
+            alone.doc.set_attr(alone.doc.root_id(), "validate-with", schema);
+        }
+        let section = alone.section(section.name());
+        alone.doc.append_copy(section, element);
+        let mut problems = cib_schema::validate(&alone.doc).into_iter();
+        if let Some(problem) = problems.find(|problem| problem.dangling.is_none()) {
+            bail!("{}: {}", problem.element, problem.message);
+        }
+        let replicas = element.children().filter_map(|child| child.attr("replicas")?.parse().ok());
+        ensure!(
+            replicas.max().unwrap_or(0) <= u64::from(REPLICAS_MAX),
+            "a bundle can have at most {REPLICAS_MAX} replicas"
+        );
+        Ok(())
+    }
+
+    /// Has an element validated at the end of the statement.
+    pub(super) fn mark_changed(&mut self, element: NodeId) {
+        self.changed.push(element);
+    }
+
+    fn index(&mut self, constraint: NodeId) {
+        let node = self.doc.node(constraint);
+        if node.parent().is_some_and(|parent| parent.name() == "constraints") {
+            for name in resources_of(node).chain(node.attr("rsc-pattern")) {
+                self.constraints.entry(name.to_owned()).or_default().insert(constraint);
+            }
+        }
+    }
+
+    /// The constraints of earlier statements and of the cluster that name a resource or have this pattern.
+    pub(super) fn constraints_on<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Node<'a>> {
+        let all = self.constraints.get(name).into_iter().flatten().map(|id| self.doc.node(*id));
+        all.filter(move |node| {
+            node.parent().is_some()
+                && resources_of(*node).chain(node.attr("rsc-pattern")).any(|own| own == name)
+        })
+    }
+
+    /// The element of the configuration with this id.
+    pub(super) fn find(&self, id: &str) -> Option<Node<'_>> {
+        let configuration = self.doc.node(self.configuration);
+        self.doc.elements_with_id(id).find(|node| {
+            node.attr("id") == Some(id)
+                && !FOREIGN.contains(&node.name())
+                && node.is_within(configuration)
+        })
+    }
+
+    /// Whether an element comes from the file.
+    pub(super) fn is_new(&self, element: NodeId) -> bool {
+        element.index() >= self.first_new
+    }
+
+    fn is_section(&self, element: NodeId) -> bool {
+        self.doc.node(element).parent().map(Node::id) == Some(self.configuration)
+    }
+
+    pub(super) fn section(&mut self, name: &str) -> NodeId {
+        let known = self.doc.node(self.configuration).child(name).map(Node::id);
+        known.unwrap_or_else(|| self.doc.append_element(self.configuration, name))
     }
 
     /// Adds an element with these attributes; those without a value are left out.
@@ -100,283 +257,225 @@ impl Found {
         attributes: &[(&str, &str)],
     ) -> NodeId {
         let element = self.doc.append_element(parent, name);
-        for (name, value) in attributes.iter().filter(|(_, value)| !value.is_empty()) {
-            self.doc.set_attr(element, name, value);
-        }
+        self.set(element, attributes);
         element
     }
 
-    pub(super) fn section(&mut self, name: &str) -> NodeId {
-        let known = self.doc.root().child(name).map(Node::id);
-        known.unwrap_or_else(|| self.doc.append_element(self.doc.root_id(), name))
+    /// Sets attributes; those without a value are left out.
+    pub(super) fn set(&mut self, element: NodeId, attributes: &[(&str, &str)]) {
+        for (name, value) in attributes.iter().filter(|(_, value)| !value.is_empty()) {
+            self.doc.set_attr(element, name, &canonical(name, value));
+        }
     }
 
-    /// Adds a block of name-value pairs, if there are any.
-    pub(super) fn pairs(
+    /// Sets attributes that the user wrote as `NAME=VALUE`. The schema decides which ones exist.
+    pub(super) fn set_written(&mut self, element: NodeId, pairs: &[String]) -> anyhow::Result<()> {
+        for text in pairs {
+            let (name, value) = pair(text)?;
+            ensure!(!value.is_empty(), "{} has no value", shown(name));
+            let known = self.doc.node(element).attr(name);
+            let fits = known.is_none_or(|known| known == canonical(name, value));
+            ensure!(fits, "{name} has two different values");
+            self.set(element, &[(name, value)]);
+        }
+        Ok(())
+    }
+
+    /// Adds an element that has an id. In a section, it takes the place of the cluster's element with that id if
+    /// [`Found::replaces`] is set, and gets the resources in it.
+    pub(super) fn define(
         &mut self,
         parent: NodeId,
-        block: &str,
-        prefix: &str,
-        pairs: &[String],
-    ) -> anyhow::Result<()> {
-        add_pairs(&mut self.doc, parent, block, &xml_id(prefix), pairs)
+        name: &str,
+        id: &str,
+    ) -> anyhow::Result<NodeId> {
+        ensure!(!id.is_empty(), "the id is missing");
+        let is_entry = self.is_section(parent);
+        let old = self.find(id).filter(|old| {
+            let is_alike = old.name() == name || (old.name(), name) == ("master", "clone");
+            let is_here = old.is_within(self.doc.node(parent));
+            self.replaces && is_entry && is_alike && is_here && !self.is_new(old.id())
+        });
+        let old = old.and_then(|old| Some((old.id(), old.parent()?.id(), members(old))));
+        if old.is_none() {
+            self.ensure_new(id)?;
+        }
+        let new = self.element(parent, name, &[("id", id)]);
+        if let Some((old, parent, members)) = old {
+            self.move_to(parent, new, Some(old));
+            self.doc.detach(old);
+            members.into_iter().for_each(|member| self.move_to(new, member, None));
+            self.replaced.push((old, new));
+        }
+        if is_entry {
+            self.changed.push(new);
+        }
+        Ok(new)
     }
 
-    /// The element within `parent` that has this id; a new one if there is none.
-    pub(super) fn block(&mut self, parent: NodeId, name: &str, id: &str) -> NodeId {
-        let mut known = self.doc.node(parent).children();
-        let known = known.find(|child| child.attr("id") == Some(id)).map(Node::id);
-        known.unwrap_or_else(|| self.element(parent, name, &[("id", id)]))
+    /// As [`Found::define`], in the section with this name.
+    pub(super) fn entry(&mut self, section: &str, name: &str, id: &str) -> anyhow::Result<NodeId> {
+        let section = self.section(section);
+        self.define(section, name, id)
     }
 
-    /// Adds name-value pairs to a block.
-    pub(super) fn fill(&mut self, block: NodeId, pairs: &[String]) -> anyhow::Result<()> {
-        fill(&mut self.doc, block, pairs)
+    pub(super) fn move_to(&mut self, parent: NodeId, element: NodeId, before: Option<NodeId>) {
+        self.doc.detach(element);
+        self.doc.attach(parent, element, before);
     }
 
-    /// Adds a copy of an element.
-    pub(super) fn copy(&mut self, parent: NodeId, element: Node<'_>) {
-        self.doc.append_copy(parent, element);
+    pub(super) fn ensure_new(&self, id: &str) -> anyhow::Result<()> {
+        match self.find(id) {
+            None => Ok(()),
+            Some(known) if self.is_new(known.id()) => bail!("'{id}' is described twice"),
+            Some(known) => bail!("the cluster already has the {} '{id}'", known.name()),
+        }
     }
 
-    /// Takes over options of the cluster, except for those that it maintains itself.
-    pub(super) fn set_properties(&mut self, pairs: Vec<String>) {
-        let is_own =
-            |text: &String| text.split('=').next().is_some_and(|name| OWN_OPTIONS.contains(&name));
-        self.properties.extend(pairs.into_iter().filter(|text| !is_own(text)));
+    /// Fails if there is a cluster, and neither it nor the file has a resource, template or tag with this id.
+    pub(super) fn ensure_known(&self, id: &str) -> anyhow::Result<()> {
+        let is_known = self.find(id).is_some_and(|node| {
+            KINDS.contains(&node.name()) || ["template", "tag"].contains(&node.name())
+        });
+        ensure!(is_known || self.info.is_none(), "the resource '{}' does not exist", shown(id));
+        Ok(())
+    }
+
+    /// An id that nothing has.
+    pub(super) fn free_id(&self, stem: &str) -> String {
+        first_id(stem, |id| self.find(id).is_none())
+    }
+
+    /// The id that is given for an element of `parent`, or a new one. In a section that may be the id which an
+    /// earlier import gave the same element, so that importing again adds no duplicate.
+    pub(super) fn id(&self, parent: NodeId, given: &str, stem: &str) -> String {
+        let is_earlier = |known: Node<'_>| {
+            !self.is_new(known.id()) && known.parent().map(Node::id) == Some(parent)
+        };
+        match (given, self.doc.node(parent).attr("id")) {
+            ("", None) => first_id(stem, |id| self.find(id).is_none_or(is_earlier)),
+            ("", Some(owner)) => self.free_id(&format!("{owner}-{stem}")),
+            (given, _) => given.to_owned(),
+        }
+    }
+
+    /// Adds an element with a new id, which is derived from that of its parent.
+    pub(super) fn part(&mut self, parent: NodeId, name: &str) -> NodeId {
+        let id = self.id(parent, "", name);
+        self.element(parent, name, &[("id", &id)])
     }
 
     pub(super) fn tag(&mut self, id: &str, members: &[&str]) -> anyhow::Result<()> {
-        self.ensure_new(id)?;
-        let section = self.section("tags");
-        let tag = self.element(section, "tag", &[("id", id)]);
+        let tag = self.entry("tags", "tag", id)?;
         for member in members {
+            self.ensure_known(member)?;
             self.element(tag, "obj_ref", &[("id", member)]);
         }
         Ok(())
     }
 
-    pub(super) fn primitive(&mut self, id: &str, agent: &str, parts: &Parts) -> anyhow::Result<()> {
-        self.ensure_new(id)?;
-        let section = self.section("resources");
-        let element = match agent.strip_prefix('@') {
-            Some(template) => {
-                self.element(section, "primitive", &[("id", id), ("template", template)])
-            }
-            None => {
-                let agent = named(agent)?;
-                let provider = agent.provider.as_deref().unwrap_or_default();
-                let attributes = [
-                    ("id", id),
-                    ("class", &agent.class),
-                    ("provider", provider),
-                    ("type", &agent.name),
-                ];
-                self.element(section, "primitive", &attributes)
-            }
-        };
-        self.parts(element, id, parts)
-    }
-
-    fn parts(&mut self, element: NodeId, id: &str, parts: &Parts) -> anyhow::Result<()> {
-        self.pairs(element, "instance_attributes", id, &parts.params)?;
-        self.pairs(element, "meta_attributes", id, &parts.meta)?;
-        self.pairs(element, "utilization", id, &parts.utilization)?;
-        if parts.operations.is_empty() {
-            return Ok(());
-        }
-        let operations = self.doc.append_element(element, "operations");
-        for (action, words) in &parts.operations {
-            let all: Vec<(&str, &str)> =
-                words.iter().map(|word| pair(word)).collect::<anyhow::Result<_>>()?;
-            let value = |name: &str| all.iter().find(|(known, _)| *known == name).map(|(_, v)| *v);
-            let interval = value("interval").unwrap_or("0s");
-            let own = xml_id(&format!("{id}-{action}-{interval}"));
-            let own = value("id").unwrap_or(&own);
-            let op = self.element(operations, "op", &[("id", own)]);
-            self.doc.set_attr(op, "name", action);
-            self.doc.set_attr(op, "interval", interval);
-            let mut further = Vec::new();
-            for (name, value) in
-                all.into_iter().filter(|(name, _)| !["id", "interval"].contains(name))
-            {
-                match OPERATION.contains(&name) {
-                    true => self.doc.set_attr(op, name, value),
-                    false => further.push(format!("{name}={value}")),
-                }
-            }
-            self.pairs(op, "instance_attributes", own, &further)?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn describe(&mut self, id: &str, description: &str) {
-        let element = self.doc.root().find_id(id).map(Node::id);
-        if let Some(element) = element.filter(|_| !description.is_empty()) {
-            self.doc.set_attr(element, "description", description);
-        }
-    }
-
-    /// The id that is given for an element of `parent`, or a new one.
-    pub(super) fn id(&self, parent: NodeId, given: &str, stem: &str) -> String {
-        match (given, self.doc.node(parent).attr("id")) {
-            ("", None) => free_id(&self.doc, &xml_id(stem)),
-            ("", Some(owner)) => free_id(&self.doc, &xml_id(&format!("{owner}-{stem}"))),
-            (given, _) => given.to_owned(),
-        }
-    }
-
-    pub(super) fn ensure_new(&self, id: &str) -> anyhow::Result<()> {
-        ensure!(self.doc.root().find_id(id).is_none(), "'{id}' is described twice");
-        Ok(())
-    }
-
-    /// Puts resources that were described before into another one: a group, a clone or a bundle.
-    pub(super) fn wrap(
+    /// Adds a fencing level. If [`Found::replaces`] is set, it changes the cluster's level with the same target and
+    /// index instead.
+    pub(super) fn level(
         &mut self,
-        kind: &str,
         id: &str,
-        members: &[&str],
-        meta: &[String],
-    ) -> anyhow::Result<()> {
-        ensure!(!members.is_empty(), "{id} has no members");
-        let section = self.section("resources");
-        let known = self.doc.root().find_id(id).filter(|known| known.name() == kind).map(Node::id);
-        let element = match known {
-            Some(known) if kind != "clone" => known,
-            _ => {
-                self.ensure_new(id)?;
-                let element = self.element(section, kind, &[("id", id)]);
-                self.pairs(element, "meta_attributes", id, meta)?;
-                element
+        target: &[(&str, &str)],
+        index: &str,
+        devices: &str,
+    ) -> anyhow::Result<NodeId> {
+        let section = self.section("fencing-topology");
+        let known = self.doc.node(section).children().find(|level| {
+            let is_replaced = self.replaces && !self.is_new(level.id());
+            level.attr("index") == Some(index)
+                && target.iter().all(|(name, value)| level.attr(name) == Some(value))
+                && (is_replaced || level.attr("devices") == Some(devices))
+        });
+        let level = match known.map(Node::id) {
+            Some(known) if self.replaces => known,
+            Some(_) => bail!("this fencing level already exists"),
+            None => {
+                let name = target.first().context("it has no target")?.1;
+                let own = self.free_id(&format!("fl-{name}-{index}"));
+                self.define(section, "fencing-level", if id.is_empty() { &own } else { id })?
             }
         };
-        for member in members {
-            let found = self.doc.root().find_id(member).map(Node::id);
-            let found = found.with_context(|| format!("{member} is not described before it"))?;
-            self.doc.detach(found);
-            self.doc.attach(element, found, None);
-        }
-        Ok(())
+        self.set(level, &[&[("index", index), ("devices", devices)], target].concat());
+        self.changed.push(level);
+        Ok(level)
     }
 
-    pub(super) fn constraint(&mut self, kind: &str, attributes: &[(&str, &str)]) -> NodeId {
-        let section = self.section("constraints");
-        self.element(section, kind, attributes)
-    }
-
-    /// Replaces values that the file hides by those that the cluster has. Others are left out.
-    pub(super) fn uncover(&mut self, live: Option<&Doc>) {
-        let pairs = self.doc.root().descendants().filter(|node| node.name() == "nvpair");
-        let hidden = pairs.filter(|pair| pair.attr("value") == Some(HIDDEN));
-        let hidden: Vec<(NodeId, String, String)> = hidden
-            .filter_map(|pair| {
-                let owner = pair.parent()?.parent()?.attr("id")?.to_owned();
-                Some((pair.id(), owner, pair.attr("name")?.to_owned()))
-            })
-            .collect();
-        for (pair, owner, name) in hidden {
-            let known = live.and_then(|live| live.root().find_id(&owner));
-            let known =
-                known.map(|owner| pairs_of(owner, "instance_attributes")).unwrap_or_default();
-            match known.into_iter().find(|(known, _)| *known == name) {
-                Some((_, value)) => self.doc.set_attr(pair, "value", &value),
-                None => {
-                    self.doc.detach(pair);
-                    self.notes.push(format!(
-                        "the file hides the value of {name} of {owner}; set it with 'systole resource \
-                         update {owner} {name}=…'"
-                    ));
-                }
-            }
-        }
-    }
-
-    /// Lets those of the `stopped` resources run that exist and are not stopped.
-    fn keep_roles(&mut self, live: &Doc) {
-        for id in &self.stopped {
-            let Ok(known) = find(live, id) else { continue };
-            let mut known = pairs_of(known, "meta_attributes").into_iter();
-            let role = known.find(|(name, _)| name == "target-role").map(|(_, role)| role);
-            let own = self.doc.root().find_id(id).and_then(|own| own.child("meta_attributes"));
-            let Some((block, pair)) =
-                own.and_then(|own| Some((own.id(), own.child("nvpair")?.id())))
-            else {
-                continue;
-            };
-            match role {
-                Some(role) => self.doc.set_attr(pair, "value", &role),
-                None => self.doc.detach(block),
-            }
-        }
-    }
-
-    /// The configuration with its options, as a CIB of its own.
-    pub(super) fn with_properties(&self) -> anyhow::Result<Doc> {
-        let doc = with_file(&cib_store::empty_cib(), &self.doc)?;
-        match self.properties.is_empty() {
-            true => Ok(doc),
-            false => Ok(after(&doc, &property::set(&doc, &self.properties)?)?),
-        }
-    }
-
-    /// A cluster's CIB with what was found. What exists with the same id is replaced.
-    pub(super) fn added_to(&mut self, before: &Doc, info: &Info) -> anyhow::Result<Doc> {
-        self.uncover(Some(before));
-        self.keep_roles(before);
-        let mut doc = before.clone();
-        let configuration = doc.root().child("configuration").context("the CIB has none")?.id();
-        for section in self.doc.root().children() {
-            let into = doc.node(configuration).child(section.name()).map(Node::id);
-            let into = into.unwrap_or_else(|| doc.append_element(configuration, section.name()));
-            for element in section.children() {
-                let new = doc.copy_detached(element);
-                let place = replaced(&mut doc, configuration, into, element);
-                doc.attach(into, new, place);
-            }
-        }
-        if !self.properties.is_empty() {
-            doc = after(&doc, &property::set(&doc, &self.properties)?)?;
-        }
-        for node in &self.nodes {
-            if let Err(error) = node::id(before, info, node) {
-                self.notes.push(format!("this cluster lacks a node of the file: {error:#}"));
-            }
-        }
-        for [node, name, value] in &self.attributes {
-            match node::set(&doc, info, node, name, value) {
-                Ok(operation) => doc = after(&doc, &operation)?,
-                Err(error) => {
-                    self.notes.push(format!("the attribute {name} is left out: {error:#}"))
-                }
-            }
-        }
-        Ok(doc)
+    /// Completes the CIB. `before` is the cluster's.
+    pub(super) fn finish(&mut self, before: Option<&Doc>) -> anyhow::Result<Doc> {
+        self.ensure_in_time()?;
+        self.uncover(before);
+        self.check_nodes();
+        self.with_properties()
     }
 }
 
-fn own_id(element: Node<'_>) -> Option<&str> {
-    element.attr("id").filter(|_| !FOREIGN.contains(&element.name()))
+fn first_id(stem: &str, is_free: impl Fn(&str) -> bool) -> String {
+    let stem = xml_id(stem);
+    let mut ids = std::iter::once(stem.clone()).chain((2..).map(|n| format!("{stem}-{n}")));
+    // There is always another number.
+    ids.find(|id| is_free(id)).unwrap_or_default()
 }
 
-/// Removes everything with an id that `element` has as well. Returns what follows the element itself.
-fn replaced(
-    doc: &mut Doc,
-    configuration: NodeId,
-    into: NodeId,
-    element: Node<'_>,
-) -> Option<NodeId> {
-    let mut place = None;
-    for id in element.descendants().filter_map(own_id) {
-        let known = doc.node(configuration).descendants().find(|node| own_id(*node) == Some(id));
-        let Some(known) = known else { continue };
-        let (old, next) = (known.id(), known.next_sibling().map(Node::id));
-        let is_itself =
-            element.attr("id") == Some(id) && known.parent().map(Node::id) == Some(into);
-        if is_itself || place == Some(old) {
-            place = next;
+/// The resources directly within an element.
+pub(super) fn members(element: Node<'_>) -> Vec<NodeId> {
+    element.children().filter(|child| KINDS.contains(&child.name())).map(Node::id).collect()
+}
+
+/// The resources that a constraint names.
+pub(super) fn resources_of(constraint: Node<'_>) -> impl Iterator<Item = &str> {
+    let sets = constraint.children_named("resource_set").flat_map(Node::children);
+    let own = REFERENCES.into_iter().filter_map(move |name| constraint.attr(name));
+    own.chain(sets.filter_map(|reference| reference.attr("id")))
+}
+
+/// The names of an element's optional settings, without those of the resources in it.
+fn settings(element: Node<'_>) -> BTreeSet<String> {
+    const OPTIONAL: [&str; 5] =
+        ["description", "influence", "node-attribute", "resource-discovery", "role"];
+    let parts = element.children().filter(|child| !KINDS.contains(&child.name()));
+    let parts = parts.flat_map(Node::descendants).filter_map(|part| {
+        let named = |kind: &str, name: &str| Some(format!("{kind} {}", part.attr(name)?));
+        match part.name() {
+            "nvpair" => part.attr("name").map(str::to_owned),
+            "op" => {
+                let role = part.attr("role").map(|name| format!(" role={}", role(name)));
+                Some(named("op", "name")? + &role.unwrap_or_default())
+            }
+            "obj_ref" | "resource_ref" => named("member", "id"),
+            "recipient" => named("recipient", "id"),
+            "port-mapping" => named("port", "port").or_else(|| named("ports", "range")),
+            "storage-mapping" => named("volume", "target-dir"),
+            name @ ("rule" | "select") => Some(name.to_owned()),
+            _ => None,
         }
-        doc.detach(old);
+    });
+    let own = OPTIONAL.into_iter().filter(|name| element.attr(name).is_some());
+    parts.chain(own.map(str::to_owned)).collect()
+}
+
+/// A role as Pacemaker spells it since 2.1; any other word as it is.
+pub(super) fn role(name: &str) -> &str {
+    match one_of(name, &["Master", "Slave", "Promoted", "Unpromoted", "Started", "Stopped"]) {
+        Some("Master") => "Promoted",
+        Some("Slave") => "Unpromoted",
+        known => known.unwrap_or(name),
     }
-    place
+}
+
+/// The value of an attribute as the schema spells it.
+fn canonical(name: &str, value: &str) -> String {
+    match name {
+        "role" | "rsc-role" | "with-rsc-role" => role(value).to_owned(),
+        "kind" => {
+            one_of(value, &["Mandatory", "Optional", "Serialize"]).unwrap_or(value).to_owned()
+        }
+        "symmetrical" | "sequential" | "require-all" => {
+            cib_model::parse_bool(value).map_or_else(|| value.to_owned(), |is| is.to_string())
+        }
+        _ => value.to_owned(),
+    }
 }

@@ -16,8 +16,7 @@ use anyhow::{Context, bail};
 use cib_xml::NodeId;
 use cli_operator::text::for_shell;
 
-use super::crmsh::role;
-use super::found::Found;
+use super::found::{Found, role};
 use lines::{Line, pairs};
 
 /// Sections that every such text has, and resources as 'pcs resource config' prints them.
@@ -43,11 +42,10 @@ pub(super) fn is_mark(line: &str) -> bool {
     name.is_some_and(|name| MARKS.contains(&name) || name.ends_with(" Constraints"))
 }
 
-pub(super) fn read(text: &str) -> anyhow::Result<Found> {
-    let mut found = Found::new();
+pub(super) fn read(found: &mut Found, text: &str) -> anyhow::Result<()> {
     let sections = lines::lines(text, &mut found.notes)?;
-    sections.iter().for_each(|section| take_over(&mut found, section));
-    Ok(found)
+    sections.iter().for_each(|section| take_over(found, section));
+    Ok(())
 }
 
 fn take_over(found: &mut Found, section: &Line) {
@@ -103,7 +101,7 @@ fn each(
     read: impl Fn(&mut Found, &Line) -> anyhow::Result<()>,
 ) {
     for line in statements.iter().filter(|line| !EMPTY.contains(&line.text.as_str())) {
-        if let Err(error) = found.whole(|found| read(found, line)) {
+        if let Err(error) = found.whole(line.number, |found| read(found, line)) {
             left_out(found, line, &format!("{error:#}"));
         }
     }
@@ -180,11 +178,7 @@ fn levels(found: &mut Found, line: &Line) -> anyhow::Result<()> {
         let parts = text.split_once(" - ").or_else(|| text.split_once(": "));
         let (index, devices) =
             parts.with_context(|| format!("line {}: this is not a level", level.number))?;
-        let section = found.section("fencing-topology");
-        let id = found.id(section, "", &format!("fl-{}-{index}", target[0].1));
-        let devices = devices.replace(' ', ",");
-        let own = [("id", &*id), ("index", index), ("devices", &*devices)];
-        found.element(section, "fencing-level", &[&own[..], &target[..]].concat());
+        found.level("", &target, index, &devices.replace(' ', ","))?;
     }
     Ok(())
 }
@@ -215,17 +209,15 @@ fn agent(
     let (id, value) = line.split().1.split_once(" (").unwrap_or((line.split().1, ""));
     let value = value.strip_prefix(name).and_then(|text| text.strip_prefix('=')?.strip_suffix(')'));
     let value = value.or_else(|| below(name)).with_context(|| format!("it has no {name}"))?;
-    found.ensure_new(id)?;
-    let description = below("description").unwrap_or_default();
-    let own = [("id", id), (name, value), ("description", description)];
-    let new = found.element(parent, element, &own);
+    let new = found.define(parent, element, id)?;
+    found.set(new, &[(name, value), ("description", below("description").unwrap_or_default())]);
     for part in &line.inner {
         match part.split().0 {
             "Options" | "Attributes" => {
-                found.pairs(new, "instance_attributes", id, &block(part)?)?;
+                found.pairs(new, "instance_attributes", &block(part)?)?;
             }
             "Meta options" | "Meta Attributes" => {
-                found.pairs(new, "meta_attributes", id, &block(part)?)?;
+                found.pairs(new, "meta_attributes", &block(part)?)?;
             }
             "Description" | "Path" | "Value" | "Recipients" => {}
             _ => bail!("line {}: '{}' is not supported here", part.number, part.text),
@@ -239,14 +231,11 @@ fn defaults(found: &mut Found, section: &str, line: &Line) -> anyhow::Result<()>
     let parent = found.section(section);
     let (kind, rest) = line.split();
     if !kind.starts_with("Meta Attrs") {
-        let block = found.block(parent, "meta_attributes", &format!("{section}-meta_attributes"));
-        return found.fill(block, &[setting(line)?]);
+        return found.update(parent, "meta_attributes", &[setting(line)?]);
     }
     let (id, options) = rest.split_once(' ').unwrap_or((rest, ""));
-    found.ensure_new(id)?;
-    let options = attributes(options)?;
-    let own = [&[("id", id)][..], &split(&options)[..]].concat();
-    let block = found.element(parent, "meta_attributes", &own);
+    let block = found.define(parent, "meta_attributes", id)?;
+    found.set(block, &split(&attributes(options)?));
     let (conditions, values): (Vec<&Line>, Vec<&Line>) =
         line.inner.iter().partition(|line| rules::is_rule(line));
     conditions.into_iter().try_for_each(|rule| rules::read(found, block, rule))?;

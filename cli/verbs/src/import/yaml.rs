@@ -1,27 +1,37 @@
 //! YAML as a tree with lines.
+//!
+//! Reading a part marks it as used, and [`Part::unused`] lists the rest. So a setting that no reader knows cannot be
+//! dropped silently.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
+
+use super::pasted::{is_typographic_quote, is_unusual_space};
 
 /// The most parts of a file, with all repetitions by aliases.
 const PARTS_MAX: usize = 100_000;
+/// The most memory for these parts and the copies that anchors need, in bytes.
+const BYTES_MAX: usize = 32 << 20;
 /// How much may be read again after corrections, in bytes. What is wrong then is an error.
-const AGAIN_MAX: usize = 256 << 20;
+const AGAIN_MAX: usize = 32 << 20;
 /// How deep parts may be in others.
 const DEPTH_MAX: usize = 64;
 
 /// A part of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Part {
+    /// Its line, or that of its key.
     pub(super) line: usize,
-    pub(super) value: Value,
+    value: Value,
+    is_used: Cell<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Value {
-    /// No value, which is read as an empty text where that makes no difference.
+enum Value {
+    /// No value, which is read as an empty text, list or map.
     Nothing,
     /// A text, number or the like.
     Text(String),
@@ -30,59 +40,160 @@ pub(super) enum Value {
 }
 
 impl Part {
+    fn new(line: usize, value: Value) -> Part {
+        Part { line, value, is_used: Cell::new(false) }
+    }
+
+    pub(super) fn is_nothing(&self) -> bool {
+        self.value == Value::Nothing
+    }
+
+    pub(super) fn is_map(&self) -> bool {
+        matches!(self.value, Value::Map(_))
+    }
+
     pub(super) fn get(&self, key: &str) -> Option<&Part> {
         self.entries().iter().find(|(name, _)| name == key).map(|(_, part)| part)
     }
 
-    /// The entries of a map; nothing for others.
+    /// The entries of a map; nothing for others. Each entry is only used once it is read itself.
     pub(super) fn entries(&self) -> &[(String, Part)] {
-        match &self.value {
-            Value::Map(entries) => entries,
-            _ => &[],
-        }
+        let entries = match &self.value {
+            Value::Map(entries) => &entries[..],
+            Value::Nothing => &[],
+            _ => return &[],
+        };
+        self.is_used.set(true);
+        entries
     }
 
     /// The items of a list, or the only one.
     pub(super) fn items(&self) -> &[Part] {
-        match &self.value {
-            Value::List(items) => items,
+        let items = match &self.value {
+            Value::List(items) => &items[..],
             Value::Nothing => &[],
             Value::Text(text) if text.is_empty() => &[],
-            _ => std::slice::from_ref(self),
-        }
+            _ => return std::slice::from_ref(self),
+        };
+        self.is_used.set(true);
+        items
     }
 
     pub(super) fn text(&self) -> Option<&str> {
+        let text = match &self.value {
+            Value::Nothing => "",
+            Value::Text(text) => text,
+            _ => return None,
+        };
+        self.is_used.set(true);
+        Some(text)
+    }
+
+    /// Whether it says yes or no. Anything else stays unused.
+    pub(super) fn flag(&self) -> Option<bool> {
+        let text = self.text()?;
+        let flag = if text.is_empty() { Some(false) } else { cib_model::parse_bool(text) };
+        self.is_used.set(flag.is_some());
+        flag
+    }
+
+    /// Counts as used only if it is one of these texts, which need nothing to be done.
+    pub(super) fn expect(&self, texts: &[&str]) {
+        let fits =
+            self.text().is_some_and(|text| texts.iter().any(|own| own.eq_ignore_ascii_case(text)));
+        self.is_used.set(fits);
+    }
+
+    /// Marks it as used with everything in it, although it is not read.
+    pub(super) fn accept(&self) {
+        self.is_used.set(true);
+        self.inner().for_each(Part::accept);
+    }
+
+    /// Marks it as unused again: it was read, but has no effect.
+    pub(super) fn reject(&self) {
+        self.is_used.set(false);
+    }
+
+    fn inner(&self) -> impl Iterator<Item = &Part> {
+        let (items, entries): (&[Part], &[(String, Part)]) = match &self.value {
+            Value::List(items) => (items, &[]),
+            Value::Map(entries) => (&[], entries),
+            Value::Nothing | Value::Text(_) => (&[], &[]),
+        };
+        items.iter().chain(entries.iter().map(|(_, part)| part))
+    }
+
+    /// The outermost unused parts in this one, each with its line and the keys that lead to it. Extensions, whose keys
+    /// begin with `x-`, are not among them.
+    pub(super) fn unused(&self) -> Vec<(usize, Vec<&str>)> {
+        let mut all = Vec::new();
+        self.collect_unused(&mut Vec::new(), &mut all);
+        all
+    }
+
+    fn collect_unused<'a>(&'a self, keys: &mut Vec<&'a str>, all: &mut Vec<(usize, Vec<&'a str>)>) {
         match &self.value {
-            Value::Nothing => Some(""),
-            Value::Text(text) => Some(text),
-            _ => None,
+            _ if !self.is_used.get() => all.push((self.line, keys.clone())),
+            Value::Map(entries) => {
+                for (key, part) in entries.iter().filter(|(key, _)| !key.starts_with("x-")) {
+                    keys.push(key);
+                    part.collect_unused(keys, all);
+                    keys.pop();
+                }
+            }
+            _ => self.inner().for_each(|item| item.collect_unused(keys, all)),
         }
     }
 
-    /// Whether it says yes.
-    pub(super) fn is_true(&self) -> bool {
-        let text = self.text().unwrap_or_default().to_lowercase();
-        matches!(&*text, "true" | "yes" | "on" | "y")
-    }
-
-    /// How many parts it has, itself included.
-    fn size(&self) -> usize {
-        1 + match &self.value {
-            Value::Nothing | Value::Text(_) => 0,
-            Value::List(items) => items.iter().map(Part::size).sum(),
-            Value::Map(entries) => entries.iter().map(|(_, part)| part.size()).sum(),
-        }
+    /// Its size, with everything in it.
+    fn size(&self) -> Size {
+        let text = match &self.value {
+            Value::Text(text) => text.len(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, _)| key.len() + size_of::<String>()).sum()
+            }
+            Value::Nothing | Value::List(_) => 0,
+        };
+        let own = Size { parts: 1, bytes: text + size_of::<Part>(), depth: 1 };
+        self.inner().map(Part::size).fold(own, |sum, inner| Size {
+            parts: sum.parts + inner.parts,
+            bytes: sum.bytes + inner.bytes,
+            depth: sum.depth.max(inner.depth + 1),
+        })
     }
 
     /// Replaces all texts that are not keys.
-    pub(super) fn replace(&mut self, with: &mut impl FnMut(usize, &str) -> String) {
+    pub(super) fn replace(
+        &mut self,
+        with: &mut impl FnMut(usize, &str) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
         match &mut self.value {
-            Value::Nothing => {}
-            Value::Text(text) => *text = with(self.line, text),
-            Value::List(items) => items.iter_mut().for_each(|item| item.replace(with)),
-            Value::Map(entries) => entries.iter_mut().for_each(|(_, part)| part.replace(with)),
+            Value::Nothing => Ok(()),
+            Value::Text(text) => with(self.line, text).map(|new| *text = new),
+            Value::List(items) => items.iter_mut().try_for_each(|item| item.replace(with)),
+            Value::Map(entries) => entries.iter_mut().try_for_each(|(_, part)| part.replace(with)),
         }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    parts: usize,
+    bytes: usize,
+    depth: usize,
+}
+
+impl Size {
+    /// Adds to the total, before the memory is allocated.
+    fn add(&mut self, line: usize, parts: usize, bytes: usize) -> anyhow::Result<()> {
+        (self.parts, self.bytes) = (self.parts + parts, self.bytes + bytes);
+        ensure!(
+            self.parts <= PARTS_MAX && self.bytes <= BYTES_MAX,
+            "line {line}: it is too large: more than {PARTS_MAX} keys and values or {} MiB, with its aliases expanded",
+            BYTES_MAX >> 20
+        );
+        Ok(())
     }
 }
 
@@ -90,22 +201,109 @@ impl Part {
 struct Open {
     anchor: usize,
     part: Part,
-    key: Option<String>,
+    /// It has the tag `!reset`.
+    is_reset: bool,
+    /// The key whose value comes next, and its line.
+    key: Option<(String, usize)>,
+    /// For each key, its position in the map.
+    positions: BTreeMap<String, usize>,
+    /// The keys that are written in this map, and not merged into it.
+    written: BTreeSet<String>,
+}
+
+impl Open {
+    fn add(
+        &mut self,
+        mut part: Part,
+        is_reset: bool,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let entries = match &mut self.part.value {
+            Value::Map(entries) => entries,
+            Value::List(items) if !is_reset => {
+                items.push(part);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let Some((key, line)) = self.key.take() else {
+            let Value::Text(key) = part.value else {
+                bail!("line {}: a key has to be a text", part.line)
+            };
+            self.key = Some((key, part.line));
+            return Ok(());
+        };
+        let mut insert = |key: String, part: Part, replaces: bool| match self.positions.get(&key) {
+            Some(at) if replaces => entries[*at].1 = part,
+            Some(_) => {}
+            None => {
+                self.positions.insert(key.clone(), entries.len());
+                entries.push((key, part));
+            }
+        };
+        if key != "<<" {
+            if !self.written.insert(key.clone()) {
+                notes.push(format!(
+                    "line {line}: the key {key} is repeated; its earlier value is left out"
+                ));
+            }
+            part.line = line;
+            insert(key, if is_reset { Part::new(line, Value::Nothing) } else { part }, true);
+            return Ok(());
+        }
+        let maps = if let Value::List(maps) = part.value { maps } else { vec![part] };
+        for map in maps {
+            let Value::Map(more) = map.value else {
+                bail!("line {line}: only maps can be merged with '<<'")
+            };
+            more.into_iter().for_each(|(key, part)| insert(key, part, false));
+        }
+        Ok(())
+    }
 }
 
 /// Reads the first document of a file.
-pub(super) fn read(text: &str) -> anyhow::Result<Part> {
-    let (mut text, mut budget) = (text.to_owned(), AGAIN_MAX);
+pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
+    let (mut text, mut budget) = (with_ordinary_spaces(text, notes), AGAIN_MAX);
+    let known = notes.len();
     loop {
-        let error = match parse(&text) {
+        let error = match parse(&text, notes) {
             Ok(part) => return Ok(part),
             Err(error) => error,
         };
+        notes.truncate(known);
         let (at, left) = (outdented(&text, &error), budget.checked_sub(text.len()));
         let (Some(at), Some(left)) = (at, left) else { return Err(error) };
         budget = left;
         text.insert(at, ' ');
     }
+}
+
+/// Replaces non-breaking spaces where YAML needs ordinary ones: in indentation, and after `-` and a key.
+fn with_ordinary_spaces(text: &str, notes: &mut Vec<String>) -> String {
+    let (mut out, mut lines) = (String::with_capacity(text.len()), Vec::new());
+    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+        let (mut in_indent, mut in_key, mut previous) = (true, true, ' ');
+        for c in line.chars() {
+            let is_wrong = is_unusual_space(c) && (in_indent || (in_key && previous == ':'));
+            if is_wrong && lines.last() != Some(&number) {
+                lines.push(number);
+            }
+            in_indent &= c.is_whitespace() || c == '-';
+            in_key &= in_indent || !(c.is_whitespace() || matches!(c, '"' | '\'' | '#'));
+            previous = c;
+            out.push(if is_wrong { ' ' } else { c });
+        }
+    }
+    if let [first, others @ ..] = &lines[..] {
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!(", and on {} more lines", others.len())
+        };
+        notes.push(format!("line {first}: a non-breaking or other Unicode space is read as an ordinary space{others}"));
+    }
+    out
 }
 
 /// Where the line begins that continues a list or map in brackets, if it is not to the right of what the list
@@ -119,83 +317,160 @@ fn outdented(text: &str, error: &anyhow::Error) -> Option<usize> {
     is_it.then(|| text.split_inclusive('\n').take(before).map(str::len).sum())
 }
 
-fn parse(text: &str) -> anyhow::Result<Part> {
-    let (mut open, mut anchors): (Vec<Open>, BTreeMap<usize, Part>) = (Vec::new(), BTreeMap::new());
-    let mut budget = PARTS_MAX;
+/// Warns about a tag of an application. Returns whether it is Compose's `!reset`.
+fn is_reset(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> bool {
+    let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return false };
+    match tag.suffix.as_str() {
+        // It only matters when files are merged.
+        "override" => {}
+        "reset" => notes
+            .push(format!("line {line}: the value with the tag !reset is left out, as in Compose")),
+        other => notes.push(format!("line {line}: the tag !{other} is ignored")),
+    }
+    tag.suffix == "reset"
+}
+
+/// The value of a scalar without ASCII quotes.
+fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
+    let inner = text
+        .strip_prefix(is_typographic_quote)
+        .and_then(|text| text.strip_suffix(is_typographic_quote));
+    let inner = inner.filter(|inner| !inner.contains(is_typographic_quote));
+    let mut words = text.split([' ', '=', ':']);
+    if inner.is_some() {
+        notes.push(format!("line {line}: typographic quotes are read as ordinary quotes"));
+    } else if words.any(|word| word.starts_with(is_typographic_quote)) {
+        notes.push(format!("line {line}: typographic quotes are kept as part of the value"));
+    } else if text.contains(is_unusual_space) {
+        notes.push(format!(
+            "line {line}: a non-breaking or other Unicode space is kept as part of the value"
+        ));
+    }
+    match text {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Nothing,
+        _ => Value::Text(inner.unwrap_or(text).to_owned()),
+    }
+}
+
+fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
+    let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::<usize, (Part, Size)>::new());
+    let (mut total, mut root) = (Size::default(), None::<Part>);
     for event in Parser::new_from_str(text) {
         let (event, span) = event.context("it is not valid YAML")?;
-        let (line, is_alias) = (span.start.line(), matches!(event, Event::Alias(_)));
-        let (anchor, part) = match event {
-            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
-                ensure!(
-                    open.len() < DEPTH_MAX,
-                    "line {line}: lists and maps are nested too deeply"
-                );
+        let line = span.start.line();
+        let too_deep =
+            || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
+        let is_empty = matches!(&event, Event::Scalar(text, ..) if text.is_empty() || text == "~");
+        let (anchor, part, is_reset) = match &event {
+            Event::Scalar(..) if is_empty && open.is_empty() => continue,
+            Event::SequenceStart(..) | Event::MappingStart(..) | Event::Scalar(..)
+                if root.is_some() =>
+            {
+                notes.push(format!(
+                    "line {line}: the YAML documents after the first are left out; merge them with 'docker compose config'"
+                ));
+                break;
+            }
+            Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
+                ensure!(open.len() < DEPTH_MAX, too_deep());
+                total.add(line, 1, size_of::<Part>())?;
                 let is_list = matches!(event, Event::SequenceStart(..));
                 let value = if is_list { Value::List(Vec::new()) } else { Value::Map(Vec::new()) };
-                open.push(Open { anchor, part: Part { line, value }, key: None });
+                open.push(Open {
+                    anchor: *anchor,
+                    part: Part::new(line, value),
+                    is_reset: is_reset(tag.as_deref(), line, notes),
+                    key: None,
+                    positions: BTreeMap::new(),
+                    written: BTreeSet::new(),
+                });
                 continue;
             }
             Event::SequenceEnd | Event::MappingEnd => {
-                let Open { anchor, part, .. } =
-                    open.pop().context("a list or map has not begun")?;
-                (anchor, part)
+                let done = open.pop().context("a list or map has not begun")?;
+                (done.anchor, done.part, done.is_reset)
             }
-            Event::Scalar(text, style, anchor, _) => {
-                let is_nothing = matches!(&*text, "" | "~" | "null" | "Null" | "NULL");
-                let value = match is_nothing && style == ScalarStyle::Plain {
-                    true => Value::Nothing,
-                    false => Value::Text(text.into_owned()),
+            Event::Scalar(text, style, anchor, tag) => {
+                total.add(line, 1, text.len() + size_of::<Part>())?;
+                let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
+                let value = match *style == ScalarStyle::Plain && !is_string {
+                    true => plain(text, line, notes),
+                    false => Value::Text(text.to_string()),
                 };
-                (anchor, Part { line, value })
+                (*anchor, Part::new(line, value), is_reset(tag.as_deref(), line, notes))
             }
             Event::Alias(anchor) => {
-                let known = anchors.get(&anchor);
-                (
-                    0,
-                    known
-                        .with_context(|| format!("line {line}: an alias contains itself"))?
-                        .clone(),
-                )
+                let known = anchors.get(anchor);
+                let (part, size) =
+                    known.with_context(|| format!("line {line}: an alias contains itself"))?;
+                ensure!(open.len() + size.depth <= DEPTH_MAX + 1, too_deep());
+                total.add(line, size.parts, size.bytes)?;
+                (0, part.clone(), false)
             }
             _ => continue,
         };
         if anchor > 0 {
-            anchors.insert(anchor, part.clone());
+            let size = part.size();
+            total.add(line, 0, size.bytes)?;
+            anchors.insert(anchor, (part.clone(), size));
         }
-        // What is in a finished list or map was counted before; repeated parts count each time.
-        let size = if is_alias { part.size() } else { 1 };
-        budget = budget.checked_sub(size).context("it is too large")?;
-        let Some(Open { part: parent, key, .. }) = open.last_mut() else { return Ok(part) };
-        match (&mut parent.value, key.take(), &part.value) {
-            (Value::List(items), ..) => items.push(part),
-            (Value::Map(entries), Some(name), _) if name == "<<" => merge(entries, &part),
-            (Value::Map(entries), Some(name), _) => {
-                // What a merge has brought is replaced.
-                entries.retain(|(known, _)| *known != name);
-                entries.push((name, part));
-            }
-            (Value::Map(_), None, Value::Text(name)) => *key = Some(name.clone()),
-            _ => bail!("line {line}: a key has to be a text"),
+        match open.last_mut() {
+            Some(parent) => parent.add(part, is_reset, notes)?,
+            None => root = Some(part),
         }
     }
-    bail!("it is empty")
-}
-
-/// Adds the entries of a map, or of several, that are not there yet.
-fn merge(entries: &mut Vec<(String, Part)>, from: &Part) {
-    for map in from.items() {
-        for (name, part) in map.entries() {
-            if !entries.iter().any(|(known, _)| known == name) {
-                entries.push((name.clone(), part.clone()));
-            }
-        }
-    }
+    root.context("it is empty")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read(text: &str) -> anyhow::Result<Part> {
+        super::read(text, &mut Vec::new())
+    }
+
+    #[test]
+    fn what_is_not_read_is_listed() {
+        let root = read("a: {b: 1, c: 2, x-d: 3}\ne: [4, {f: 5}]\ng: text\nh: 6\n").unwrap();
+        root.get("a").unwrap().get("b").unwrap().text();
+        root.get("e").unwrap().items().iter().for_each(|item| _ = item.text());
+        root.get("g").unwrap().entries();
+        assert_eq!(root.get("h").unwrap().flag(), None);
+        assert_eq!(
+            root.unused(),
+            [(1, vec!["a", "c"]), (2, vec!["e"]), (3, vec!["g"]), (4, vec!["h"])]
+        );
+    }
+
+    #[test]
+    fn unusual_input_causes_a_warning() {
+        let text = "a:\n\u{a0}\u{a0}b:\u{a0}“1:2”\nc: 1\nc: !reset 2\nd: !own x=“y”\n---\ne: 3\n";
+        let mut notes = Vec::new();
+        let root = super::read(text, &mut notes).unwrap();
+        assert_eq!(root.get("a").unwrap().get("b").unwrap().text(), Some("1:2"));
+        assert!(root.get("c").unwrap().is_nothing() && root.get("e").is_none());
+        let lines: Vec<&str> = notes.iter().map(|note| &note[5..6]).collect();
+        assert_eq!(lines, ["2", "2", "4", "4", "5", "5", "7"], "{notes:?}");
+        notes.clear();
+        super::read("---\na: Bob’s\n---\n", &mut notes).unwrap();
+        assert_eq!(notes, [""; 0]);
+    }
+
+    #[test]
+    fn aliases_count_with_their_bytes_and_their_depth() {
+        let text = format!("a: &a {}\nb: [{}x]", "x".repeat(1 << 20), "*a,".repeat(20_000));
+        assert!(read(&text).unwrap_err().to_string().contains("too large"));
+        let chain: String = (1..99).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1)).collect();
+        let error = read(&format!("a0: &a0 x\n{chain}")).unwrap_err();
+        assert!(error.to_string().contains("nested more than 64"), "{error}");
+    }
+
+    #[test]
+    fn a_map_with_many_keys_is_read() {
+        let text: String = (0..45_000).map(|n| format!("key{n}: {n}\n")).collect();
+        assert_eq!(read(&text).unwrap().get("key44999").unwrap().text(), Some("44999"));
+    }
 
     #[test]
     fn parts_have_lines_and_maps_can_be_merged() {
@@ -222,7 +497,7 @@ mod tests {
         let items = root.get("a").unwrap().items();
         let nothing: Vec<bool> = items.iter().map(|item| item.value == Value::Nothing).collect();
         assert_eq!(nothing, [false, true, true, false, false, false]);
-        assert_eq!(items.iter().position(Part::is_true), Some(4));
+        assert_eq!(items.iter().position(|item| item.flag() == Some(true)), Some(4));
         assert_eq!(root.get("b").unwrap().value, Value::Nothing);
     }
 

@@ -1,13 +1,12 @@
 //! One service of a Compose file, as the options of a container.
 
-use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
-use super::{ENVIRONMENT, Project, id, variables};
-use crate::import::yaml::{Part, Value};
-use crate::words;
+use super::{ENVIRONMENT, Fatal, Project, id};
+use crate::import::words::{Hash, split};
+use crate::import::yaml::Part;
 
 /// Settings with a value that `podman run` and `docker run` have as well.
 const VALUES: [(&str, &str); 13] = [
@@ -42,29 +41,11 @@ const LISTS: [(&str, &str); 11] = [
     ("tmpfs", "tmpfs"),
     ("ulimits", "ulimit"),
 ];
-/// Those that are read elsewhere, or that the cluster does by itself.
-const DONE: [&str; 13] = [
-    "command",
-    "container_name",
-    "depends_on",
-    "entrypoint",
-    "expose",
-    "image",
-    "links",
-    "profiles",
-    "pull_policy",
-    "restart",
-    "scale",
-    "stdin_open",
-    "tty",
-];
 
 /// A container to be.
 #[derive(Debug, Default)]
 pub(super) struct Service {
     pub(super) name: String,
-    /// Where it is in the file.
-    pub(super) line: usize,
     pub(super) image: String,
     /// Its image is built from files beside the Compose file.
     pub(super) is_built: bool,
@@ -87,8 +68,6 @@ pub(super) struct Service {
     pub(super) env_files: Vec<String>,
     /// The services that it depends on.
     pub(super) needs: Vec<String>,
-    /// Settings that are not taken over.
-    pub(super) left: BTreeSet<String>,
     /// What else is different.
     pub(super) notes: Vec<String>,
 }
@@ -106,30 +85,52 @@ fn is_shell(program: &str) -> bool {
     ["sh", "bash", "ash", "dash"].contains(&name)
 }
 
-/// `NAME=VALUE` for each entry of a map, or the items of a list.
-fn pairs(part: &Part) -> Vec<String> {
-    match &part.value {
-        Value::Map(entries) => {
-            let text = |(name, part): &(String, Part)| match part.text() {
-                _ if part.value == Value::Nothing => name.clone(),
-                Some(value) => format!("{name}={value}"),
-                None => {
-                    let limit = |key| part.get(key).and_then(Part::text).unwrap_or_default();
-                    format!("{name}={}:{}", limit("soft"), limit("hard"))
-                }
-            };
-            entries.iter().map(text).collect()
+/// `NAME=VALUE` for each entry of a map, or the items of a list, each with its part.
+pub(super) fn pairs(part: &Part) -> Vec<(String, &Part)> {
+    if !part.is_map() {
+        return part
+            .items()
+            .iter()
+            .filter_map(|item| Some((item.text()?.to_owned(), item)))
+            .collect();
+    }
+    let text = |name: &str, part: &Part| match part.text() {
+        Some(_) if part.is_nothing() => Some(name.to_owned()),
+        Some(value) => Some(format!("{name}={value}")),
+        None => Some(format!("{name}={}:{}", part.get("soft")?.text()?, part.get("hard")?.text()?)),
+    };
+    let all = part.entries().iter().filter_map(|(name, part)| {
+        let text = text(name, part);
+        if text.is_none() {
+            part.reject();
         }
-        _ => part.items().iter().filter_map(Part::text).map(str::to_owned).collect(),
+        Some((text?, part))
+    });
+    all.collect()
+}
+
+fn texts(part: &Part) -> impl Iterator<Item = String> {
+    part.items().iter().filter_map(Part::text).map(str::to_owned)
+}
+
+/// A command: a list, or a text with quotes. No shell reads it, so `#` and `;` are ordinary characters.
+fn command(part: &Part) -> anyhow::Result<Vec<String>> {
+    match part.text() {
+        Some(text) => split(text, Hash::Word).with_context(|| format!("line {}", part.line)),
+        None => Ok(texts(part).collect()),
     }
 }
 
-/// A command: a list, or a text that is split as a shell does.
-fn command(part: &Part) -> anyhow::Result<Vec<String>> {
-    match &part.value {
-        Value::Text(text) => words::split(text),
-        _ => Ok(pairs(part)),
-    }
+/// How many containers a service asks for.
+pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
+    let given =
+        service.get("deploy").and_then(|deploy| deploy.get("replicas")).or(service.get("scale"));
+    let Some(given) = given.filter(|given| given.text() != Some("")) else { return Ok(1) };
+    let text = given.text().filter(|text| text.bytes().all(|c| c.is_ascii_digit()));
+    let text = text.with_context(|| {
+        format!("line {}: the number of replicas is not a whole number", given.line)
+    })?;
+    Ok(text.parse().unwrap_or(u32::MAX))
 }
 
 impl Service {
@@ -144,39 +145,20 @@ impl Service {
         ensure!(part.get("extends").is_none(), "'extends' is not supported; use 'compose config'");
         let mut service = Service {
             name: name.to_owned(),
-            line: part.line,
             image: image.to_owned(),
-            replicas: 1,
+            replicas: replicas(part)?,
             aliases: vec![name.to_owned()],
             ..Service::default()
         };
         service
             .aliases
             .extend(text("container_name").filter(|own| *own != name).map(str::to_owned));
-        let replicas = part.get("deploy").and_then(|deploy| deploy.get("replicas"));
-        if let Some(count) = replicas.or(part.get("scale")).and_then(Part::text) {
-            service.replicas = count.parse().context("the number of replicas is not one")?;
-        }
-        for key in ["depends_on", "links"] {
-            let Some(needs) = part.get(key) else { continue };
-            let names = match &needs.value {
-                Value::Map(entries) => entries.iter().map(|(name, _)| name.clone()).collect(),
-                _ => pairs(needs),
-            };
-            let has_alias =
-                |name: &&String| name.split_once(':').is_some_and(|(to, own)| to != own);
-            let aliases = names.iter().filter(has_alias).map(|name| format!("{key}.{name}"));
-            service.left.extend(aliases);
-            let names = names.iter().filter_map(|name| name.split(':').next());
-            service.needs.extend(names.map(str::to_owned));
+        ensure!(service.replicas > 0, "it has no replicas");
+        for (key, value) in part.entries() {
+            service.setting(project, key, value)?;
         }
         service.needs.sort();
         service.needs.dedup();
-        for (key, value) in part.entries() {
-            if !service.take_over(project, key, value)? {
-                service.left.insert(key.clone());
-            }
-        }
         service.run(project, part)?;
         Ok(service)
     }
@@ -184,7 +166,8 @@ impl Service {
     /// Takes over its entrypoint and its command. Podman and Docker only take a program as the entrypoint, so
     /// its arguments begin the command.
     fn run(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
-        let entrypoint = part.get("entrypoint").filter(|part| part.value != Value::Nothing);
+        let entrypoint =
+            part.get("entrypoint").filter(|part| part.text().is_none() || !part.is_nothing());
         let mut words = entrypoint.map_or_else(|| Ok(Vec::new()), command)?;
         if entrypoint.is_some() && words.is_empty() {
             // The image's own one is not to be used.
@@ -220,32 +203,35 @@ impl Service {
         Ok(())
     }
 
-    /// Reads one setting; returns whether it is in force.
-    fn take_over(&mut self, project: &Project, key: &str, value: &Part) -> anyhow::Result<bool> {
+    /// Reads one setting. What is not read here or in [`Service::read`], or is rejected, becomes a warning.
+    fn setting(&mut self, project: &Project, key: &str, value: &Part) -> anyhow::Result<()> {
         let find = |table: &[(&'static str, &'static str)]| {
             table.iter().find(|(name, _)| *name == key).map(|(_, option)| *option)
         };
-        let text = value.text().unwrap_or_default();
+        let keep_if = |is_in_force: bool, part: &Part| {
+            if !is_in_force {
+                part.reject();
+            }
+        };
         if ["ipc", "network_mode", "pid"].contains(&key) {
+            let text = value.text().unwrap_or_default();
             let is_shared = text.starts_with("service:") || text.starts_with("container:");
             ensure!(!is_shared, "its {key} is that of another container, which may run elsewhere");
         }
-        if let (Some(option), Some(text)) = (find(&VALUES), value.text()) {
-            return Ok(self.option(&format!("--{option}={text}")));
-        }
-        if let Some(option) = find(&FLAGS) {
-            return Ok(!value.is_true() || self.option(&format!("--{option}")));
-        }
-        if let Some(option) = find(&LISTS) {
-            let mut all = pairs(value);
-            if key == "extra_hosts" {
-                all.iter_mut().for_each(|item| *item = item.replacen('=', ":", 1));
+        if let Some(option) = find(&VALUES) {
+            let text = value.text().filter(|text| !text.is_empty());
+            keep_if(text.is_none_or(|text| self.option(&format!("--{option}={text}"))), value);
+        } else if let Some(option) = find(&FLAGS).filter(|_| value.flag() == Some(true)) {
+            self.option(&format!("--{option}"));
+        } else if let Some(option) = find(&LISTS) {
+            for (text, item) in pairs(value) {
+                let text = if key == "extra_hosts" { text.replacen('=', ":", 1) } else { text };
+                keep_if(self.option(&format!("--{option}={text}")), item);
             }
-            let all = all.iter().map(|item| self.option(&format!("--{option}={item}")));
-            return Ok(!all.collect::<Vec<bool>>().contains(&false));
         }
         match key {
-            "build" => {
+            "build" if !value.is_nothing() => {
+                value.accept();
                 self.is_built = true;
                 self.notes.push(format!(
                     "line {}: the image {} is built here; build it on every node, or push it to a registry \
@@ -253,116 +239,74 @@ impl Service {
                     value.line, self.image
                 ));
             }
-            "network_mode" => self.network = value.text().map(str::to_owned),
-            "networks" => {
-                for (_, own) in value.entries() {
-                    self.leave(key, own, &["aliases"]);
-                    let aliases = own.get("aliases").map(pairs).unwrap_or_default();
-                    self.aliases.extend(aliases);
+            "depends_on" if value.is_map() => {
+                for (name, how) in value.entries() {
+                    self.needs.push(name.clone());
+                    // The cluster orders the start, and restarts what depends on a service.
+                    how.get("condition")
+                        .inspect(|condition| condition.expect(&["service_started"]));
+                    ["required", "restart"]
+                        .iter()
+                        .filter_map(|key| how.get(key))
+                        .for_each(|is| is.expect(&["true"]));
                 }
+            }
+            "depends_on" | "links" => {
+                for (text, item) in pairs(value) {
+                    let (name, alias) = text.split_once(':').unwrap_or((&text, &text));
+                    keep_if(name == alias, item);
+                    self.needs.push(name.to_owned());
+                }
+            }
+            "network_mode" => {
+                self.network = value.text().filter(|mode| !mode.is_empty()).map(str::to_owned)
+            }
+            // All services share one network, so their names do not matter.
+            "networks" if !value.is_map() => texts(value).for_each(drop),
+            "networks" => {
+                let aliases = value.entries().iter().filter_map(|(_, own)| own.get("aliases"));
+                self.aliases.extend(aliases.flat_map(texts));
                 self.aliases.sort();
                 self.aliases.dedup();
             }
-            "environment" => self.environment(project, value),
-            "ports" => {
-                let ports = value.items().iter().map(|port| self.port(port)).collect::<Vec<bool>>();
-                return Ok(!ports.contains(&false));
-            }
+            "environment" => self.environment(project, value)?,
+            "env_file" => self.env_files(project, value)?,
+            "ports" => value.items().iter().for_each(|port| keep_if(self.port(port), port)),
             "volumes" => {
-                let all = value.items().iter().map(|item| self.volume(project, item));
-                return Ok(!all.collect::<anyhow::Result<Vec<bool>>>()?.contains(&false));
+                for item in value.items() {
+                    keep_if(self.volume(project, item)?, item);
+                }
             }
             "secrets" | "configs" => {
-                let target = if key == "secrets" { "/run/secrets/" } else { "/" };
-                let all = value.items().iter().map(|item| self.file(project, item, target));
-                return Ok(!all.collect::<Vec<bool>>().contains(&false));
+                for item in value.items() {
+                    keep_if(self.file(project, key, item)?, item);
+                }
             }
-            "env_file" => self.env_files(project, value)?,
-            "deploy" => self.leave(key, value, &["mode", "replicas", "restart_policy"]),
-            key => return Ok(DONE.contains(&key) || key.starts_with("x-")),
+            "deploy" => {
+                value.get("mode").inspect(|mode| mode.expect(&["replicated"]));
+                let condition =
+                    value.get("restart_policy").and_then(|policy| policy.get("condition"));
+                condition.inspect(|condition| condition.expect(&["any", "on-failure"]));
+            }
+            // The cluster restarts containers, and pulls images that are missing.
+            "restart" => value.expect(&["always", "unless-stopped", "on-failure"]),
+            "pull_policy" => value.expect(&["missing", "if_not_present"]),
+            "stdin_open" | "tty" => value.expect(&["false"]),
+            // It only documents ports.
+            "expose" => value.accept(),
+            // There is nothing to lose.
+            _ if value.is_nothing() => value.accept(),
+            _ => {}
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Remembers what a setting has besides the parts that are in force.
-    fn leave(&mut self, key: &str, part: &Part, in_force: &[&str]) {
-        let names = part.entries().iter().map(|(name, _)| name.as_str());
-        let left = names.filter(|name| !in_force.contains(name));
-        self.left.extend(left.map(|name| format!("{key}.{name}")));
-    }
-
-    fn option(&mut self, word: &str) -> bool {
+    pub(super) fn option(&mut self, word: &str) -> bool {
         let arrives = arrives(word);
         if arrives {
             self.options.push(word.to_owned());
         }
         arrives
-    }
-
-    /// All of it goes into a file: a name does not tell for sure whether a value is secret.
-    fn environment(&mut self, project: &Project, part: &Part) {
-        for text in pairs(part) {
-            // A name alone has the value that it has here.
-            let (name, value) = match text.split_once('=') {
-                Some((name, value)) => (name, value),
-                None => match project.variables.get(&text) {
-                    Some(value) => (text.as_str(), value),
-                    None => continue,
-                },
-            };
-            if value.contains(['\n', '\r']) {
-                let (line, service) = (part.line, &self.name);
-                self.notes.push(format!(
-                    "line {line}: of the service {service}, the variable {name} is left out, as its value \
-                     has several lines; put that into a file, with 'secrets'"
-                ));
-                continue;
-            }
-            self.environment.push(format!("{name}={value}"));
-        }
-    }
-
-    /// What runs the containers takes such files literally. If that makes a difference, the values are copied.
-    fn env_files(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
-        let (mut paths, mut texts) = (Vec::new(), Vec::new());
-        for item in part.items() {
-            let path = item.text().or_else(|| item.get("path")?.text()).unwrap_or_default();
-            let path = absolute(&project.folder, path);
-            match std::fs::read_to_string(&path) {
-                Ok(text) => texts.push(text),
-                Err(_) if item.get("required").and_then(Part::text) == Some("false") => continue,
-                Err(error) => self.notes.push(format!(
-                    "line {}: {path} cannot be read, and nothing that needs it starts: {error}",
-                    item.line
-                )),
-            }
-            paths.push(path);
-        }
-        let is_literal = |text: &String| {
-            let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
-            lines.eq(variables::values(text).map(|(name, value)| format!("{name}={value}")))
-        };
-        if !texts.iter().all(is_literal) {
-            let values = texts.iter().flat_map(|text| variables::values(text));
-            let values = values.map(|(name, value)| format!("{name}={value}"));
-            // Those of 'environment' come last, and are in force.
-            self.environment.splice(0..0, values);
-            self.notes.push(format!(
-                "line {}: the values in {} are copied, as containers would get them with their \
-                 quotation marks and comments; import the file again after changes",
-                part.line,
-                paths.join(", ")
-            ));
-            return Ok(());
-        }
-        for path in paths {
-            ensure!(
-                self.option(&format!("--env-file={path}")),
-                "the name of its env_file has blanks"
-            );
-            self.env_files.push(path);
-        }
-        Ok(())
     }
 
     /// `[[IP:]HOST:]CONTAINER[/PROTOCOL]`, or the same as a map.
@@ -371,13 +315,13 @@ impl Service {
             Some(text) => text.to_owned(),
             None => {
                 let value = |key: &str| part.get(key).and_then(Part::text).unwrap_or_default();
+                part.get("mode").inspect(|mode| mode.expect(&["host", "ingress"]));
                 let protocol = match value("protocol") {
                     "" | "tcp" => String::new(),
                     other => format!("/{other}"),
                 };
                 let parts = [value("host_ip"), value("published"), value("target")];
-                let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-                parts.join(":") + &protocol
+                parts.join(":").trim_start_matches(':').to_owned() + &protocol
             }
         };
         let text = text.trim_end_matches("/tcp").trim_start_matches(':');
@@ -394,7 +338,7 @@ impl Service {
             [range, inner] if range == inner && is_range(range) => {
                 self.ports.push((range.to_owned(), range.to_owned()));
             }
-            _ => return self.option(&format!("--publish={text}")),
+            _ => return !text.is_empty() && self.option(&format!("--publish={text}")),
         }
         true
     }
@@ -414,7 +358,7 @@ impl Service {
                 return Ok(self.option(&format!("--tmpfs={}", value("target"))));
             }
             None => {
-                let is_fixed = part.get("read_only").is_some_and(Part::is_true);
+                let is_fixed = part.get("read_only").and_then(Part::flag) == Some(true);
                 let options = if is_fixed { "ro" } else { "" };
                 (part.get("source").and_then(Part::text), value("target"), options)
             }
@@ -428,22 +372,31 @@ impl Service {
             return Ok(true);
         };
         ensure!(!source.is_empty(), "nothing says what is mounted at {target}");
-        let source = match source.starts_with(['/', '.', '~']) {
+        let mut source = match source.starts_with(['/', '.', '~']) || value("type") == "bind" {
             true => absolute(&project.folder, source),
             false => project.volumes.join(source).display().to_string(),
         };
+        part.get("type").inspect(|kind| kind.expect(&["bind", "volume"]));
+        if let Some(subpath) = part.get("volume").and_then(|volume| volume.get("subpath")?.text()) {
+            source = absolute(Path::new(&source), subpath.trim_start_matches(['/', '~']));
+            self.notes.push(format!(
+                "line {}: volume.subpath of {} becomes the directory {source}",
+                part.line, self.name
+            ));
+        }
         Ok(self.mount(source, target, options))
     }
 
     /// A secret or config, which is a file in the container.
-    fn file(&mut self, project: &Project, part: &Part, folder: &str) -> bool {
+    fn file(&mut self, project: &Project, kind: &str, part: &Part) -> anyhow::Result<bool> {
         let name = part.text().or_else(|| part.get("source")?.text()).unwrap_or_default();
-        let known = project.files.iter().find(|(known, _)| known == name);
-        let Some((_, file)) = known else { return false };
+        let Some(file) = project.files.get(&format!("{kind}.{name}")) else { return Ok(false) };
+        project.variables.spend(file.len()).map_err(Fatal)?;
+        let folder = if kind == "secrets" { "/run/secrets/" } else { "/" };
         let target = part.get("target").and_then(Part::text).unwrap_or(name);
         let target =
             if target.starts_with('/') { target.to_owned() } else { format!("{folder}{target}") };
-        self.mount(absolute(&project.folder, file), &target, "ro")
+        Ok(self.mount(absolute(&project.folder, file), &target, "ro"))
     }
 
     fn mount(&mut self, source: String, target: &str, options: &str) -> bool {
@@ -456,7 +409,7 @@ impl Service {
 }
 
 /// A path of the Compose file without `.` and `..`.
-fn absolute(folder: &Path, path: &str) -> String {
+pub(super) fn absolute(folder: &Path, path: &str) -> String {
     let mut out = PathBuf::new();
     let path = match path.strip_prefix("~/") {
         Some(rest) => Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(rest),

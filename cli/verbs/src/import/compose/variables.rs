@@ -1,159 +1,217 @@
-//! Variables in a Compose file: `$NAME`, `${NAME}`, `${NAME:-default}` and the like.
+//! Interpolation in a Compose file: `$NAME`, `${NAME}`, `${NAME:-default}` and the like.
+//!
+//! Source: "Interpolation" in the Compose Specification.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Values from the file `.env` beside the Compose file, and from the environment, which comes first.
+use anyhow::{Context, bail, ensure};
+
+use crate::import::shell::leading_name;
+
+/// How deep `${…}` may be nested.
+const DEPTH_MAX: usize = 32;
+/// The most bytes that the values of variables and the files with variables may add to a project.
+const BYTES_MAX: usize = 16 << 20;
+
+/// Values that a file with variables has defined so far.
+pub(super) type Values = BTreeMap<String, String>;
+
+/// The variables of a project.
 #[derive(Default)]
 pub(super) struct Variables {
-    known: BTreeMap<String, String>,
+    pub(super) known: Values,
+    spent: Cell<usize>,
+    /// Those without a value that have been warned about.
+    missing: RefCell<BTreeSet<String>>,
 }
 
 impl Variables {
-    pub(super) fn of(folder: &Path) -> Variables {
-        let text = std::fs::read_to_string(folder.join(".env")).unwrap_or_default();
-        let mut known: BTreeMap<String, String> = values(&text).collect();
-        known.extend(std::env::vars_os().filter_map(|(name, value)| {
-            Some((name.into_string().ok()?, value.into_string().ok()?))
-        }));
-        Variables { known }
-    }
-
-    #[cfg(test)]
-    pub(super) fn from(known: BTreeMap<String, String>) -> Variables {
-        Variables { known }
+    pub(super) fn new(known: Values) -> Variables {
+        Variables { known, ..Variables::default() }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.known.get(name).map(String::as_str)
     }
 
-    /// The text with its variables filled in. Those without a value are noted, and empty.
-    pub(super) fn fill_in(&self, line: usize, text: &str, notes: &mut Vec<String>) -> String {
-        let (mut out, mut rest) = (String::new(), text);
-        while let Some((before, after)) = rest.split_once('$') {
-            out.push_str(before);
-            let end = |text: &str| {
-                let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-                // The hash of a password has parts like '$2a', which are not variables.
-                match text.starts_with(|c: char| c.is_ascii_digit()) {
-                    true => 0,
-                    false => text.find(|c| !is_part(c)).unwrap_or(text.len()),
-                }
-            };
-            let (name, operation, next) = if let Some(next) = after.strip_prefix('$') {
-                out.push('$');
-                rest = next;
-                continue;
-            } else if let Some(inner) = after.strip_prefix('{') {
-                let Some(close) = closing(inner) else {
-                    out.push('$');
-                    rest = after;
-                    continue;
-                };
-                let (name, operation) = inner[..close].split_at(end(&inner[..close]));
-                (name, operation, &inner[close + 1..])
-            } else {
-                let (name, next) = after.split_at(end(after));
-                (name, "", next)
-            };
-            if name.is_empty() {
-                out.push('$');
-                rest = after;
-                continue;
+    /// Counts bytes that do not come from the Compose file itself.
+    pub(super) fn spend(&self, bytes: usize) -> anyhow::Result<()> {
+        self.spent.set(self.spent.get() + bytes);
+        ensure!(
+            self.spent.get() <= BYTES_MAX,
+            "it is too large: its variables and the files with them add more than {} MiB",
+            BYTES_MAX >> 20
+        );
+        Ok(())
+    }
+
+    /// The text with its variables filled in; `own` has values for those that the project lacks. A variable without
+    /// a value is empty, and causes a warning about `place`.
+    pub(super) fn interpolate(
+        &self,
+        place: &str,
+        text: &str,
+        own: &Values,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<String> {
+        let mut reader = Interpolation {
+            variables: self,
+            own,
+            rest: text,
+            out: String::new(),
+            missing: Vec::new(),
+        };
+        reader.text(0, true).with_context(|| place.to_owned())?;
+        for name in reader.missing {
+            if self.missing.borrow_mut().insert(name.to_owned()) {
+                notes.push(format!("{place}: the variable {name} has no value; set it in a file .env beside this one"));
             }
-            rest = next;
-            out.push_str(&self.value(line, name, operation, notes));
         }
-        out.push_str(rest);
-        out
+        Ok(reader.out)
+    }
+}
+
+struct Interpolation<'a> {
+    variables: &'a Variables,
+    own: &'a Values,
+    rest: &'a str,
+    out: String,
+    missing: Vec<&'a str>,
+}
+
+impl<'a> Interpolation<'a> {
+    fn eat(&mut self, c: char) -> bool {
+        self.rest.strip_prefix(c).map(|rest| self.rest = rest).is_some()
     }
 
-    fn value(&self, line: usize, name: &str, operation: &str, notes: &mut Vec<String>) -> String {
-        let value = self.get(name);
-        let filled = value.filter(|value| !value.is_empty());
-        let parts = |sign| operation.strip_prefix(':').unwrap_or(operation).strip_prefix(sign);
-        // With a colon, an empty value counts as none.
-        let value = if operation.starts_with(':') { filled } else { value };
-        if let Some(default) = parts('-') {
-            return value.map_or_else(|| self.fill_in(line, default, notes), str::to_owned);
-        }
-        if let Some(instead) = parts('+') {
-            return value.map_or_else(String::new, |_| self.fill_in(line, instead, notes));
-        }
-        value.map_or_else(
-            || {
-                let what = format!(
-                    "the variable {name} has no value; set it in a file .env beside this one"
-                );
-                if !notes.iter().any(|note| note.ends_with(&what)) {
-                    notes.push(format!("line {line}: {what}"));
+    /// Reads to the end of the text, or within `${…}` to its closing brace. A part that is not `is_used` is only
+    /// skipped, so it cannot require a variable.
+    fn text(&mut self, depth: usize, is_used: bool) -> anyhow::Result<()> {
+        let mut braces = 0_usize;
+        while let Some(c) = self.rest.chars().next() {
+            self.rest = &self.rest[c.len_utf8()..];
+            match c {
+                '$' if self.eat('$') => {}
+                '$' if self.eat('{') => {
+                    self.braced(depth + 1, is_used)?;
+                    continue;
                 }
-                String::new()
-            },
-            str::to_owned,
-        )
-    }
-}
-
-/// The values in a file like `.env`: without quotation marks and comments, and with variables as they are.
-pub(super) fn values(text: &str) -> impl Iterator<Item = (String, String)> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let pairs = lines.filter_map(|line| line.trim_start_matches("export ").split_once('='));
-    pairs.map(|(name, text)| {
-        let quoted = text.trim_start().strip_prefix(['"', '\'']).and_then(|inner| {
-            let mark = text.trim_start().chars().next()?;
-            inner.split_once(mark).map(|(value, _)| value)
-        });
-        let open = || text.split(" #").next().unwrap_or_default().trim();
-        (name.trim().to_owned(), quoted.unwrap_or_else(open).to_owned())
-    })
-}
-
-/// Where the bracket ends that was opened before the text.
-fn closing(text: &str) -> Option<usize> {
-    let mut depth = 1;
-    text.char_indices().find_map(|(at, c)| {
-        match c {
-            '{' => depth += 1,
-            '}' => depth -= 1,
-            _ => {}
+                // The hash of a password has parts like '$2a', which are not variables.
+                '$' if !leading_name(self.rest).is_empty() => {
+                    let name = self.name();
+                    self.insert(name, is_used)?;
+                    continue;
+                }
+                '}' if depth > 0 && braces == 0 => return Ok(()),
+                '{' => braces += 1,
+                '}' => braces = braces.saturating_sub(1),
+                _ => {}
+            }
+            self.out.extend(is_used.then_some(c));
         }
-        (depth == 0).then_some(at)
-    })
+        ensure!(depth == 0, "a '${{' has no '}}'; write '$$' for a dollar sign");
+        Ok(())
+    }
+
+    fn name(&mut self) -> &'a str {
+        let name = leading_name(self.rest);
+        self.rest = &self.rest[name.len()..];
+        name
+    }
+
+    fn value(&self, name: &str) -> Option<&'a str> {
+        self.variables.get(name).or_else(|| self.own.get(name).map(String::as_str))
+    }
+
+    fn insert(&mut self, name: &'a str, is_used: bool) -> anyhow::Result<()> {
+        match self.value(name) {
+            _ if !is_used => {}
+            Some(value) => {
+                self.variables.spend(value.len())?;
+                self.out.push_str(value);
+            }
+            None => self.missing.push(name),
+        }
+        Ok(())
+    }
+
+    /// Reads what follows `${`.
+    fn braced(&mut self, depth: usize, is_used: bool) -> anyhow::Result<()> {
+        ensure!(depth <= DEPTH_MAX, "variables are nested more than {DEPTH_MAX} deep");
+        let invalid = "'${' begins no valid variable, such as ${NAME} or ${NAME:-default}; write '$$' for a dollar sign";
+        let name = self.name();
+        ensure!(!name.is_empty(), invalid);
+        if self.eat('}') {
+            return self.insert(name, is_used);
+        }
+        // With a colon, an empty value counts as none.
+        let has_colon = self.eat(':');
+        let is_set = self.value(name).is_some_and(|value| !has_colon || !value.is_empty());
+        if self.eat('+') {
+            return self.text(depth, is_used && is_set);
+        }
+        let is_required = self.eat('?');
+        ensure!(is_required || self.eat('-'), invalid);
+        self.insert(name, is_used && is_set)?;
+        let begin = self.out.len();
+        self.text(depth, is_used && !is_set)?;
+        if is_required && is_used && !is_set {
+            let reason: String = self.out[begin..].chars().take(200).collect();
+            let reason = if reason.is_empty() { reason } else { format!(" ({reason})") };
+            bail!(
+                "the required variable {name} has no value{reason}; set it in the environment or in .env"
+            );
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn values_in_a_file_have_neither_quotes_nor_comments() {
-        let text =
-            "# x\nexport A=3 # stable\nB=\"a # b\" # c\nC='it\"s'\nD=a#b\nE= # none\nF='open\n";
-        let found: Vec<String> =
-            values(text).map(|(name, value)| format!("{name}:{value}")).collect();
-        assert_eq!(found, ["A:3", "B:a # b", "C:it\"s", "D:a#b", "E:", "F:'open"]);
+    fn interpolate(text: &str, notes: &mut Vec<String>) -> anyhow::Result<String> {
+        let known = [("A", "1"), ("EMPTY", "")].map(|(n, v)| (n.to_owned(), v.to_owned()));
+        Variables::new(known.into()).interpolate("line 3", text, &Values::new(), notes)
     }
 
     #[test]
     fn variables_are_filled_in_as_compose_does() {
-        let known = [("A", "1"), ("EMPTY", "")].map(|(n, v)| (n.to_owned(), v.to_owned()));
-        let variables = Variables { known: known.into() };
         let mut notes = Vec::new();
         for (text, expected) in [
-            ("$A-${A}$$A", "1-1$A"),
+            ("$A-${A}$$A$${A}", "1-1$A${A}"),
             ("${B:-b}${EMPTY:-c}${EMPTY-d}", "bc"),
-            ("${B:-${A}}", "1"),
-            ("${A:+x}${B+y}", "x"),
+            ("${B:-${C:-${A}}}${B:-{x}}}", "1{x}}"),
+            ("${A:+x}${B+y}${EMPTY:+y}${EMPTY+z}", "xz"),
+            ("${A:?no}${EMPTY?no}${A:-${B:?no}$C}", "11"),
             ("50% $ {", "50% $ {"),
-            ("$2a$14$A.x ${2}", "$2a$141.x ${2}"),
+            ("$2a$14$A.x", "$2a$141.x"),
             ("${B}!$B", "!"),
-            ("${A", "${A"),
         ] {
-            assert_eq!(variables.fill_in(3, text, &mut notes), expected, "{text}");
+            assert_eq!(interpolate(text, &mut notes).unwrap(), expected, "{text}");
         }
         let expected = "line 3: the variable B has no value; set it in a file .env beside this one";
         assert_eq!(notes, [expected]);
+    }
+
+    #[test]
+    fn what_compose_refuses_is_refused() {
+        let deep = "${B:-".repeat(50_000) + &"}".repeat(50_000);
+        for (text, reason) in [
+            (
+                "${EMPTY:?set it to $A}",
+                "line 3: the required variable EMPTY has no value (set it to 1)",
+            ),
+            ("${B?}", "variable B has no value;"),
+            ("${A", "no valid variable"),
+            ("${2}", "no valid variable"),
+            ("${A/x/y}", "no valid variable"),
+            ("${A:-x", "has no '}'"),
+            (&deep, "nested more than 32 deep"),
+        ] {
+            let error = format!("{:#}", interpolate(text, &mut Vec::new()).unwrap_err());
+            assert!(error.contains(reason), "{error}");
+        }
     }
 }

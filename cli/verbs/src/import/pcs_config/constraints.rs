@@ -281,6 +281,7 @@ fn element(
     let members = members.iter().map(String::as_str);
     let stem = [name].into_iter().chain(values).chain(members).collect::<Vec<_>>().join("-");
     let id = found.id(parent, ids.first().map_or("", |(_, id)| *id), &stem);
-    found.ensure_new(&id)?;
-    Ok(found.element(parent, name, &[&[("id", &*id)][..], &others[..]].concat()))
+    let element = found.define(parent, name, &id)?;
+    found.set(element, &others);
+    Ok(element)
 }

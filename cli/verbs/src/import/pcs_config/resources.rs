@@ -1,11 +1,13 @@
 //! Resources in the text of pcs, each with those in it.
 
 use anyhow::{Context, bail};
+use cli_tools::agents::Agent;
 
 use super::lines::{Line, pairs, words};
 use super::{attributes, block};
 use crate::import::found::{Found, Parts};
 use crate::import::pcs;
+use crate::import::words::Words;
 
 pub(super) fn read(found: &mut Found, line: &Line) -> anyhow::Result<()> {
     resource(found, line).map(drop)
@@ -46,29 +48,27 @@ fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
             (other, _) => bail!("line {}: '{other}' is not supported here", part.number),
         }
     }
-    match kind {
+    let element = match kind {
         "Resource" => {
             let (class, name) = (about("class"), about("type"));
             let (Some(class), Some(name)) = (class, name) else { bail!("it has no agent") };
-            let agent = [Some(class), about("provider"), Some(name)];
-            let agent: Vec<&str> = agent.into_iter().flatten().collect();
-            found.primitive(id, &agent.join(":"), &parts)?;
+            let provider = about("provider").map(str::to_owned);
+            let agent = Agent { class: class.to_owned(), provider, name: name.to_owned() };
+            found.with_agent("primitive", id, &agent)?
         }
-        "Group" => found.wrap("group", id, &members, &parts.meta)?,
-        "Clone" => found.wrap("clone", id, &members, &parts.meta)?,
+        "Group" | "Clone" => found.entry("resources", &kind.to_lowercase(), id)?,
         "Bundle" => {
-            found.ensure_new(id)?;
             container.push("meta".to_owned());
-            container.extend(parts.meta);
-            let words: Vec<&str> = container.iter().map(String::as_str).collect();
-            pcs::bundle(found, id, &words)?;
-            if !members.is_empty() {
-                found.wrap("bundle", id, &members, &[])?;
-            }
+            container.append(&mut parts.meta);
+            pcs::bundle(found, id, &mut Words::new(&container))?
         }
         _ => bail!("'{kind}' is not a kind of resource"),
+    };
+    found.parts(element, &parts)?;
+    if !members.is_empty() || matches!(kind, "Group" | "Clone") {
+        found.enclose(element, &members)?;
     }
-    found.describe(id, description);
+    found.set(element, &[("description", description)]);
     Ok(id)
 }
 

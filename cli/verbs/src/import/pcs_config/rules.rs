@@ -53,7 +53,7 @@ fn condition(found: &mut Found, rule: NodeId, line: &Line) -> anyhow::Result<()>
         let own = format!("{id}-fields");
         condition.set_attr(inner, "id", if fields_id.is_empty() { &own } else { fields_id });
     }
-    found.copy(rule, condition.root());
+    found.doc.append_copy(rule, condition.root());
     Ok(())
 }
 

@@ -7,7 +7,12 @@ use std::path::Path;
 use cib_xml::{Doc, Node, NodeId, Style};
 use cli_operator::change::schema_problems;
 
-use super::read;
+use crate::import::found::Found;
+
+fn read(text: &str) -> anyhow::Result<Found> {
+    let mut found = Found::without_cluster();
+    super::read(&mut found, text).map(|()| found)
+}
 
 fn file(name: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pcs");

@@ -1,0 +1,99 @@
+//! The environment of a service: `environment` and `env_file`.
+
+use std::path::Path;
+
+use anyhow::ensure;
+
+use super::service::{Service, absolute, pairs};
+use super::variables::Values;
+use super::{Fatal, Project, env_file};
+use crate::import::file;
+use crate::import::yaml::Part;
+
+impl Service {
+    /// All of it goes into a file: a name does not tell for sure whether a value is secret.
+    pub(super) fn environment(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
+        for (text, item) in pairs(part) {
+            // A name alone has the value that it has here.
+            let inherited = || Some((text.as_str(), project.variables.get(&text)?));
+            if let Some((name, value)) = text.split_once('=').or_else(inherited) {
+                project.variables.spend(value.len()).map_err(Fatal)?;
+                let line = self.variable(item.line, name, value);
+                self.environment.extend(line);
+            }
+        }
+        Ok(())
+    }
+
+    /// The line for a variable in the file that the container engine reads, if it can have one.
+    fn variable(&mut self, line: usize, name: &str, value: &str) -> Option<String> {
+        if value.contains(['\n', '\r']) {
+            let service = &self.name;
+            self.notes.push(format!(
+                "line {line}: of the service {service}, the variable {name} is left out, as its value \
+                 has several lines; put that into a file, with 'secrets'"
+            ));
+            return None;
+        }
+        Some(format!("{name}={value}"))
+    }
+
+    /// The container engine takes such files literally. If that makes a difference, the values are copied.
+    pub(super) fn env_files(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
+        let (mut paths, mut values, mut own) = (Vec::new(), Vec::new(), Values::new());
+        let mut are_literal = true;
+        for item in part.items() {
+            let Some(path) = item.text().or_else(|| item.get("path")?.text()) else {
+                item.reject();
+                continue;
+            };
+            let path = absolute(&project.folder, path);
+            let is_optional = item.get("required").and_then(Part::flag) == Some(false);
+            let is_raw = item.get("format").inspect(|format| format.expect(&["raw"])).is_some();
+            if Path::new(&path).try_exists().is_ok_and(|exists| !exists) {
+                if !is_optional {
+                    self.notes.push(format!(
+                        "line {}: {path} cannot be read, as it does not exist; the service does not start without it",
+                        item.line
+                    ));
+                    paths.push(path);
+                }
+                continue;
+            }
+            let text = file::read(Path::new(&path)).map_err(Fatal)?;
+            project.variables.spend(text.len()).map_err(Fatal)?;
+            let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
+            if is_raw {
+                values.extend(lines.map(str::to_owned));
+            } else {
+                let all =
+                    env_file::parse(&path, &text, &project.variables, &mut own, &mut self.notes);
+                let all = all.map_err(Fatal)?;
+                are_literal &= lines.eq(all.iter().map(|(name, value)| format!("{name}={value}")));
+                values.extend(
+                    all.iter().filter_map(|(name, value)| self.variable(item.line, name, value)),
+                );
+            }
+            paths.push(path);
+        }
+        if !are_literal {
+            // Those of 'environment' come last, and are in force.
+            self.environment.splice(0..0, values);
+            self.notes.push(format!(
+                "line {}: the values in {} are copied, as the container engine does not understand their \
+                 quotes, comments or variables; import the file again after changes",
+                part.line,
+                paths.join(", ")
+            ));
+            paths.retain(|path| !Path::new(path).exists());
+        }
+        for path in paths {
+            ensure!(
+                self.option(&format!("--env-file={path}")),
+                "the name of its env_file has blanks"
+            );
+            self.env_files.push(path);
+        }
+        Ok(())
+    }
+}

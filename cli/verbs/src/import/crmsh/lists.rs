@@ -1,0 +1,133 @@
+//! Lists of name-value pairs: of resources, nodes, defaults and the cluster.
+
+use anyhow::{Context, ensure};
+use cib_xml::{Node, NodeId};
+
+use super::rules;
+use crate::import::found::Found;
+use crate::import::words::{Words, is_pair, shown};
+
+/// Consumes `WORD:`, which is an id or a score.
+pub(super) fn label<'a>(words: &mut Words<'a>) -> Option<&'a str> {
+    words.take_if(|word| word.ends_with(':') && !is_pair(word)).map(|word| &word[..word.len() - 1])
+}
+
+/// Adds an element that refers to another of its kind, if the next word is `$id-ref=ID`. The id can also be that
+/// of the resource or constraint that has the other one.
+pub(super) fn reference(
+    found: &mut Found,
+    words: &mut Words<'_>,
+    parent: NodeId,
+    kind: &str,
+) -> anyhow::Result<Option<NodeId>> {
+    let Some(id) = words.prefixed("$id-ref=") else { return Ok(None) };
+    let other =
+        found.find(id).and_then(|owner| owner.descendants().find(|node| node.name() == kind));
+    let other = other.and_then(|other| other.attr("id")).map(str::to_owned);
+    let other = other.with_context(|| format!("there is no {kind} with the id '{}'", shown(id)))?;
+    Ok(Some(found.element(parent, kind, &[("id-ref", &other)])))
+}
+
+/// `[$id=ID] [SCORE:] [rule ...] NAME=VALUE...`, as a new block of `parent`.
+pub(super) fn block(
+    found: &mut Found,
+    words: &mut Words<'_>,
+    parent: NodeId,
+    kind: &str,
+) -> anyhow::Result<()> {
+    if reference(found, words, parent, kind)?.is_some() {
+        return Ok(());
+    }
+    let id = found.id(parent, words.prefixed("$id=").unwrap_or_default(), kind);
+    let block = found.define(parent, kind, &id)?;
+    if let Some(score) = label(words) {
+        found.set(block, &[("score", &rules::score(score)?)]);
+    }
+    if words.accept("rule") {
+        rules::read(found, words, block)?;
+    }
+    found.fill(block, &words.pairs()?)
+}
+
+/// Whether a list begins without its keyword.
+pub(super) fn begins(words: &Words<'_>) -> bool {
+    words.peek().is_some_and(|word| is_pair(word) || word.starts_with("$id") || word == "rule")
+}
+
+/// `node [ID:] NAME[:TYPE] [description=TEXT] [attributes ...] [utilization ...]`
+pub(super) fn node(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+    // The id and the type are those in the old cluster. Here, they follow from the membership.
+    let id = words.prefixed("$id=").or_else(|| words.ahead(1).and_then(|_| label(words)));
+    let word = words.take("the name")?;
+    let (name, kind) = word.split_once(':').unwrap_or((word, ""));
+    ensure!(
+        ["", "member", "normal", "remote", "ping"].contains(&kind),
+        "'{}' is not a type of node",
+        shown(kind)
+    );
+    if words.peek().is_none() {
+        found.nodes.push(name.to_owned());
+        return Ok(());
+    }
+    let node = found.node(name, id)?;
+    found.set(node, &[("description", words.prefixed("description=").unwrap_or_default())]);
+    let mut next = if begins(words) { Some("attributes") } else { None };
+    while let Some(list) = next.take().or_else(|| words.keyword(&["attributes", "utilization"])) {
+        let kind = if list == "attributes" { "instance_attributes" } else { list };
+        found.update(node, kind, &words.pairs()?)?;
+    }
+    Ok(())
+}
+
+/// `property`, `rsc_defaults` or `op_defaults`. The pairs are merged into the block with the same id.
+pub(super) fn options(
+    found: &mut Found,
+    words: &mut Words<'_>,
+    keyword: &str,
+) -> anyhow::Result<()> {
+    let (section, kind, usual) = match keyword {
+        "property" => ("crm_config", "cluster_property_set", "cib-bootstrap-options"),
+        "rsc_defaults" => (keyword, "meta_attributes", "rsc-options"),
+        _ => (keyword, "meta_attributes", "op-options"),
+    };
+    let id = words.prefixed("$id=").or_else(|| label(words)).unwrap_or(usual);
+    let has_rule = words.accept("rule");
+    if keyword == "property" && id == usual && !has_rule {
+        let pairs = words.pairs()?;
+        ensure!(!pairs.iter().any(|pair| pair.ends_with('=')), "a value is empty or ends with '='");
+        let own = found.set_properties(pairs);
+        if !own.is_empty() {
+            found.note(&format!(
+                "not imported, as the cluster sets them itself: {}",
+                own.join(", ")
+            ));
+        }
+        return Ok(());
+    }
+    let section = found.section(section);
+    let named =
+        |id: &str| found.find(id).filter(|block| block.parent().map(Node::id) == Some(section));
+    // Release 0.1.0 imported defaults with that suffix.
+    let known = named(id).or_else(|| named(&format!("{id}-{kind}"))).map(Node::id);
+    // The cluster's own defaults would take precedence over a second block.
+    let own = found
+        .plain_block(section, kind)
+        .filter(|own| id == usual && !has_rule && !found.is_new(*own));
+    let block = match known.or(own) {
+        Some(block) => block,
+        None => found.define(section, kind, id)?,
+    };
+    if has_rule {
+        let old = found.doc.node(block).child("rule").map(Node::id);
+        ensure!(
+            old.is_some() || found.doc.node(block).child("nvpair").is_none(),
+            "the rule would also restrict the options that {id} has already; give it an id of its own"
+        );
+        old.into_iter().for_each(|old| found.doc.detach(old));
+        let rule = rules::read(found, words, block)?;
+        let first = found.doc.node(block).child("nvpair").map(Node::id);
+        found.move_to(block, rule, first);
+    }
+    found.mark_changed(block);
+    found.fill(block, &words.pairs()?)
+}

@@ -1,0 +1,89 @@
+//! Rules in commands of pcs. Their conditions have nearly the syntax of Systole's text form.
+
+use anyhow::ensure;
+use cib_xml::{Node, NodeId};
+use cli_operator::entry;
+
+use crate::import::found::Found;
+use crate::import::words::{Hash, Words, split};
+
+const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
+const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
+
+/// Adds the rule that all remaining words describe.
+pub(super) fn read(
+    found: &mut Found,
+    parent: NodeId,
+    id: &str,
+    words: &mut Words<'_>,
+) -> anyhow::Result<NodeId> {
+    let words = match words.take_while(|_| true)[..] {
+        // Since pcs 0.11.8, the rule may be one argument.
+        [whole] => split(whole, Hash::Word)?,
+        ref all => all.iter().map(|word| (*word).to_owned()).collect(),
+    };
+    ensure!(!words.is_empty(), "the rule has no condition");
+    let parsed = entry::condition(&translated(&words))?;
+    let rule = found.define(parent, "rule", id)?;
+    copy(found, rule, unwrapped(parsed.root()));
+    Ok(rule)
+}
+
+/// The words in parentheses, as [`entry::condition`] takes them. In pcs, a type is a word of its own, and `and` does
+/// not bind more tightly than `or`.
+fn translated(words: &[String]) -> Vec<String> {
+    let tokens = words.iter().flat_map(|word| word.split_inclusive(['(', ')'])).flat_map(|part| {
+        let at = part.strip_suffix(['(', ')']).map_or(part.len(), str::len);
+        [&part[..at], &part[at..]].into_iter().filter(|token| !token.is_empty())
+    });
+    let mut out = vec!["(".to_owned()];
+    // For each open parenthesis: where its content begins, and the last operator in it.
+    let mut open = vec![(1, None)];
+    for token in tokens {
+        match (token, out.last_mut(), open.last_mut()) {
+            ("(", ..) => open.push((out.len() + 1, None)),
+            (")", ..) => _ = open.pop(),
+            ("and" | "or", _, Some((begin, last))) => {
+                let previous = last.replace(token);
+                if previous.is_some_and(|previous| previous != token) {
+                    out.insert(*begin, "(".to_owned());
+                    out.push(")".to_owned());
+                }
+            }
+            (_, Some(how), _) if TYPES.contains(&token) && COMPARISONS.contains(&how.as_str()) => {
+                *how = format!("{how}:{token}");
+                continue;
+            }
+            _ => {}
+        }
+        out.push(token.to_owned());
+    }
+    out.push(")".to_owned());
+    out
+}
+
+/// The innermost of several rules that contain nothing but each other.
+fn unwrapped(mut rule: Node<'_>) -> Node<'_> {
+    while let Some(inner) = rule.child("rule").filter(|_| rule.children().count() == 1) {
+        rule = inner;
+    }
+    rule
+}
+
+/// Copies attributes and children, and gives these ids.
+fn copy(found: &mut Found, to: NodeId, from: Node<'_>) {
+    from.attrs().for_each(|(name, value)| found.doc.set_attr(to, name, value));
+    for child in from.children().map(unwrapped) {
+        let only = child
+            .children()
+            .next()
+            .filter(|_| child.name() == "rule" && child.children().count() == 1);
+        let child = only.unwrap_or(child);
+        let new = found.part(to, child.name());
+        if child.name() == "rule" {
+            // Schemas before 3.9 require a score here, although it has no effect.
+            found.set(new, &[("score", "0")]);
+        }
+        copy(found, new, child);
+    }
+}

@@ -1,0 +1,350 @@
+//! Follows a shell script as far as that is possible without running anything.
+//!
+//! Variables with fixed values, braces and `for` loops over fixed words are expanded. A command whose words are not
+//! known, or that may or may not run, is left out with a warning.
+
+mod expand;
+mod lexer;
+
+use anyhow::{anyhow, ensure};
+
+use super::found::Found;
+use expand::Variables;
+pub(super) use lexer::{COMMANDS_MAX, leading_name};
+use lexer::{Joint, Piece, Simple, Word, bare};
+
+/// What a script has for an importer.
+pub(super) enum Input {
+    Call(Call),
+    /// Lines in the importer's own language, and the number of the first.
+    Verbatim(usize, String),
+}
+
+/// A call of the program whose commands are imported.
+pub(super) struct Call {
+    pub(super) line: usize,
+    /// The name of the program, and its arguments.
+    pub(super) words: Vec<String>,
+    /// The lines of its here-document, with their numbers.
+    pub(super) input: Vec<(usize, String)>,
+}
+
+/// A compound command that has begun.
+struct Block {
+    /// The reserved word that ends it.
+    end: &'static str,
+    /// Whether it is unknown if its commands run.
+    is_conditional: bool,
+    repeats: Option<Loop>,
+}
+
+struct Loop {
+    variable: String,
+    /// The values that are left, the next one last.
+    values: Vec<String>,
+    /// The index of the first command of its body.
+    body: usize,
+}
+
+#[derive(Default)]
+struct Shell {
+    variables: Variables,
+    blocks: Vec<Block>,
+    /// The next block is the body of a function.
+    defines_function: bool,
+    /// Why no further command is imported.
+    ended: Option<&'static str>,
+    /// The previous command is known to have succeeded.
+    succeeded: bool,
+    /// The previous command was conditional, and so is the rest of its pipeline.
+    was_conditional: bool,
+}
+
+/// Whether a script names a program as a command, directly or in a variable.
+pub(super) fn mentions(text: &str, program: &str) -> bool {
+    const BEFORE: [&str; 9] = ["sudo", "env", "time", "exec", "if", "!", "then", "else", "do"];
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    lines.flat_map(|line| line.split([';', '&', '|', '(', '{'])).any(|command| {
+        let mut words = command.split_whitespace();
+        let first = words.next().unwrap_or_default();
+        let is_it = |word: &str| {
+            word.trim_end_matches(['"', '\'']).rsplit(['/', '=', '"', '\'']).next() == Some(program)
+        };
+        is_it(first)
+            || ((BEFORE.contains(&first) || first.contains('=')) && words.take(4).any(is_it))
+    })
+}
+
+/// Passes each call of `program` to `import`, which returns whether it was applied. Lines whose first word satisfies
+/// `is_verbatim` are passed as they are.
+pub(super) fn follow(
+    text: &str,
+    program: &str,
+    is_verbatim: fn(&str) -> bool,
+    found: &mut Found,
+    mut import: impl FnMut(&mut Found, Input) -> bool,
+) -> anyhow::Result<()> {
+    let commands = lexer::commands(text, is_verbatim, &mut found.notes)?;
+    let (mut shell, mut next, mut count) = (Shell::default(), 0, 0);
+    while let Some(command) = commands.get(next) {
+        (next, count) = (next + 1, count + 1);
+        ensure!(
+            count <= COMMANDS_MAX,
+            "it has more than {COMMANDS_MAX} commands with its loops unrolled"
+        );
+        let is_conditional = match command.joint {
+            Joint::Sequence => false,
+            Joint::And => !shell.succeeded,
+            Joint::Or => true,
+            Joint::Pipe => shell.was_conditional,
+        };
+        shell.was_conditional = is_conditional;
+        let words = shell.reserved_words(command, is_conditional, &mut next);
+        let obstacle = shell.obstacle(is_conditional);
+        let outcome = match &command.verbatim {
+            Some(text) => Some(import(found, Input::Verbatim(command.line, text.clone()))),
+            None => match shell.simple(command, words, obstacle, program, found) {
+                Ok(Some(call)) => Some(import(found, Input::Call(call))),
+                Ok(None) => None,
+                Err(why) => {
+                    shell.variables.ensure_bounded()?;
+                    found.left_out(command.line, &[first_word(words)], &why);
+                    Some(false)
+                }
+            },
+        };
+        shell.variables.ensure_bounded()?;
+        // After a success, the command after '||' does not run. After a failure, nothing is known.
+        if command.joint != Joint::Or && !words.is_empty() {
+            shell.succeeded = outcome.unwrap_or(obstacle.is_none());
+        }
+    }
+    Ok(())
+}
+
+fn first_word(words: &[Word]) -> String {
+    match words.first().and_then(|word| word.first()) {
+        Some(Piece::Bare(text) | Piece::Quoted(text)) => text.clone(),
+        Some(Piece::Variable { name, .. }) => format!("${name}"),
+        _ => "$".to_owned(),
+    }
+}
+
+/// The variable that a word assigns to.
+fn assigned(word: &[Piece]) -> Option<&str> {
+    let Some(Piece::Bare(text)) = word.first() else { return None };
+    let name = leading_name(text);
+    let rest = &text[name.len()..];
+    (!name.is_empty() && (rest.starts_with('=') || rest.starts_with("+="))).then_some(name)
+}
+
+impl Shell {
+    /// Why a command at this point cannot be imported.
+    fn obstacle(&self, is_conditional: bool) -> Option<&'static str> {
+        let in_block = self.blocks.last().is_some_and(|block| block.is_conditional);
+        let block = "it is in a condition, a function or a loop that only a shell can evaluate";
+        let joint = "whether it runs depends on the result of the command before it";
+        self.ended.or(in_block.then_some(block)).or(is_conditional.then_some(joint))
+    }
+
+    fn open(&mut self, end: &'static str, is_conditional: bool, repeats: Option<Loop>) {
+        let is_conditional = self.obstacle(is_conditional).is_some();
+        self.blocks.push(Block { end, is_conditional, repeats });
+    }
+
+    /// Opens and closes blocks, and returns the words after the reserved ones. The end of a loop sets `next`.
+    fn reserved_words<'a>(
+        &mut self,
+        command: &'a Simple,
+        is_conditional: bool,
+        next: &mut usize,
+    ) -> &'a [Word] {
+        let mut words = &command.words[..];
+        if words.last().and_then(|word| bare(word)) == Some("()") {
+            self.defines_function = true;
+            return &[];
+        }
+        while let [first, rest @ ..] = words {
+            words = rest;
+            match bare(first).unwrap_or_default() {
+                "then" | "else" | "elif" | "do" => {}
+                "if" => self.open("fi", true, None),
+                "while" | "until" | "select" => self.open("done", true, None),
+                "case" => {
+                    self.open("esac", true, None);
+                    return &[];
+                }
+                "function" => {
+                    self.defines_function = true;
+                    words = rest.get(1..).unwrap_or_default();
+                }
+                sign @ ("{" | "(") => {
+                    let is_conditional =
+                        std::mem::take(&mut self.defines_function) || is_conditional;
+                    self.open(if sign == "{" { "}" } else { ")" }, is_conditional, None);
+                }
+                "for" => {
+                    self.begin_loop(rest, is_conditional || command.problem.is_some(), *next);
+                    return &[];
+                }
+                end @ ("fi" | "done" | "esac" | "}" | ")") => self.close(end, next),
+                _ => return &command.words[command.words.len() - rest.len() - 1..],
+            }
+        }
+        words
+    }
+
+    fn begin_loop(&mut self, words: &[Word], is_conditional: bool, body: usize) {
+        let variable = words.first().and_then(|word| bare(word)).unwrap_or_default().to_owned();
+        let mut values = match words {
+            [_, keyword, values @ ..] if bare(keyword) == Some("in") => {
+                self.variables.fields(values).unwrap_or_default()
+            }
+            _ => Vec::new(),
+        };
+        values.reverse();
+        // Wildcards would be replaced by names of files.
+        let is_known = self.obstacle(is_conditional).is_none()
+            && !values.iter().any(|value| value.contains(['*', '?', '[']));
+        match values.pop().filter(|_| is_known) {
+            Some(first) => {
+                self.variables.known.insert(variable.clone(), first);
+                self.open("done", false, Some(Loop { variable, values, body }));
+            }
+            None => {
+                self.variables.known.remove(&variable);
+                self.open("done", true, None);
+            }
+        }
+    }
+
+    fn close(&mut self, end: &str, next: &mut usize) {
+        // The ')' after a pattern of 'case' closes nothing.
+        let Some(block) = self.blocks.last_mut().filter(|block| block.end == end) else { return };
+        if let Some(repeats) = block.repeats.as_mut().filter(|_| !block.is_conditional)
+            && let Some(value) = repeats.values.pop()
+        {
+            self.variables.known.insert(repeats.variable.clone(), value);
+            *next = repeats.body;
+        } else {
+            self.succeeded &= !block.is_conditional;
+            self.blocks.pop();
+        }
+    }
+
+    fn assign(&mut self, word: &[Piece], is_certain: bool) {
+        let Some(name) = assigned(word) else { return };
+        let text = self.variables.text(word).ok().filter(|_| is_certain);
+        match text.as_deref().and_then(|text| text[name.len()..].strip_prefix('=')) {
+            Some(value) => self.variables.known.insert(name.to_owned(), value.to_owned()),
+            None => self.variables.known.remove(name),
+        };
+    }
+
+    /// The call of `program` that a command is; `None` for one that only concerns the shell.
+    fn simple(
+        &mut self,
+        command: &Simple,
+        words: &[Word],
+        obstacle: Option<&'static str>,
+        program: &str,
+        found: &mut Found,
+    ) -> anyhow::Result<Option<Call>> {
+        let obstacle = obstacle.or(command.problem);
+        let (assignments, words) =
+            words.split_at(words.iter().take_while(|word| assigned(word).is_some()).count());
+        let Some((first, arguments)) = words.split_first() else {
+            assignments.iter().for_each(|word| self.assign(word, obstacle.is_none()));
+            return Ok(None);
+        };
+        match bare(first).unwrap_or_default() {
+            "export" | "readonly" | "local" | "declare" => {
+                arguments.iter().for_each(|word| self.assign(word, obstacle.is_none()));
+                return Ok(None);
+            }
+            "set" | "true" | ":" => return Ok(None),
+            "exit" => {
+                if obstacle.is_none() {
+                    self.ended = Some("it comes after 'exit'");
+                }
+                return Ok(None);
+            }
+            "break" | "continue" => {
+                let is_loop = |block: &Block| block.end == "done";
+                let from = self.blocks.iter().rposition(is_loop).unwrap_or(self.blocks.len());
+                self.blocks[from..].iter_mut().for_each(|block| block.is_conditional = true);
+                anyhow::bail!("the rest of its loop is not imported");
+            }
+            "read" | "unset" => {
+                let names = arguments.iter().filter_map(|word| bare(word));
+                names.for_each(|name| _ = self.variables.known.remove(name));
+            }
+            "source" | "." | "eval" => self.variables.known.clear(),
+            _ => {}
+        }
+        let foreign = || anyhow!("it is not a command of {program}");
+        self.variables.had_braces = false;
+        let begin = self.variables.fields(&words[..1])?;
+        if begin
+            .first()
+            .is_some_and(|name| name_of(name) != program && !WRAPPERS.contains(&name_of(name)))
+        {
+            return Err(foreign());
+        }
+        let mut words = self.variables.fields(words)?;
+        words.drain(..wrappers(&words));
+        if words.first().map(|name| name_of(name)) != Some(program) {
+            return Err(foreign());
+        }
+        program.clone_into(&mut words[0]);
+        if let Some(why) = obstacle {
+            anyhow::bail!(why);
+        }
+        if self.variables.had_braces {
+            let line = command.line;
+            found.notes.push(format!(
+                "line {line}: braces are expanded as in bash; quote them to keep them"
+            ));
+        }
+        let mut input = Vec::new();
+        for (line, word) in &command.input {
+            match self.variables.text(word) {
+                Ok(text) => input.push((*line, text)),
+                Err(why) => found.left_out(*line, &[leading_word(word)], &why),
+            }
+        }
+        Ok(Some(Call { line: command.line, words, input }))
+    }
+}
+
+/// The first word in a line of a here-document.
+fn leading_word(line: &Word) -> String {
+    let text = first_word(std::slice::from_ref(line));
+    text.split_whitespace().next().unwrap_or_default().to_owned()
+}
+
+/// Programs that run the command in their arguments.
+const WRAPPERS: [&str; 5] = ["sudo", "env", "time", "command", "exec"];
+
+/// The name of a program without its directory.
+fn name_of(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// How many words come before the actual command, as in `sudo -u root pcs`.
+fn wrappers(words: &[String]) -> usize {
+    let mut at = 0;
+    while let Some(word) = words.get(at) {
+        at += match word.as_str() {
+            "-u" | "-g" if at > 0 => 2,
+            // 'command -v' only looks the program up.
+            word if at > 0 && word != "-v" && (word.starts_with('-') || word.contains('=')) => 1,
+            word if WRAPPERS.contains(&name_of(word)) => 1,
+            _ => break,
+        };
+    }
+    at.min(words.len())
+}
+
+#[cfg(test)]
+mod tests;
