@@ -203,6 +203,7 @@ impl Daemon {
         log.configure(prepared.logging(), &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
         watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), prepared.watchdog());
+        crate::fence::use_environment(&environment);
         let running = Running::begin(&options.run_dir, &environment, &log)?;
         let idle = IdleSettings::default();
         idle.log(&loaded.doc);
@@ -246,7 +247,8 @@ impl Daemon {
                 .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         })
-        .with_attributes(attributes);
+        .with_attributes(attributes)
+        .with_system_uuid(&crate::fence::system_uuid());
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);

@@ -4,17 +4,45 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use crm_executor::Operation;
-use crm_fencer::{AGENT_FOLDERS, BUILT_IN, Cause, Device, complaint, is_agent_name};
+use crm_fencer::{
+    AGENT_FOLDERS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks,
+};
 use crm_node::AgentFailure;
+use crm_settings::environment::{Environment, VARIABLES};
+use fence_agents_sbd::disks_named;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::{complaints, process};
+use crate::{complaints, environment, process};
+
+/// By this, agents of the package fence-agents know that the cluster limits their time, and lift their own
+/// timeouts. Pacemaker 2 sets both names.
+const SERVICE: [(&str, &str); 2] =
+    [("PCMK_service", "pacemaker-fenced"), ("HA_service", "pacemaker-fenced")];
+/// Where Linux shows the system UUID from SMBIOS.
+const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
+/// What the reason says if an agent was killed, in front of the agent's last words.
+const KILLED: &str = "was killed before it had finished";
+
+/// The settings of this node. A fencer that runs alone reads them when it first needs them.
+static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
+
+/// Gives agents the settings that the daemon uses. They lack `SBD_DEVICE` unless it watches these disks: a message
+/// there would count as a fence although nobody reads it.
+pub(crate) fn use_environment(environment: &Environment) {
+    ENVIRONMENT.get_or_init(|| environment.clone());
+}
+
+/// The system UUID of this host; empty if it has none.
+pub(crate) fn system_uuid() -> String {
+    std::fs::read_to_string(SYSTEM_UUID).unwrap_or_default()
+}
 
 /// Runs a fence agent, and kills it if it takes too long, or on a message on `stop`. The values in
 /// `secrets` are not shown.
@@ -37,10 +65,14 @@ pub(crate) async fn run_within(
         () = tokio::time::sleep(timeout) => drop(kill),
     }
     // It may have succeeded just now.
-    run.await.map_err(|_| {
-        let reason = format!("{agent} has not answered within {} ms", timeout.as_millis());
-        AgentFailure { code: None, cause: Cause::TimedOut, reason }
-    })
+    run.await.map_err(|failure| timed_out(agent, timeout.as_millis(), &failure))
+}
+
+/// The failure of an agent that was killed after its timeout, with what it said last.
+fn timed_out(agent: &str, timeout_ms: u128, killed: &AgentFailure) -> AgentFailure {
+    let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
+    let reason = format!("{agent} has not answered within {timeout_ms} ms{said}");
+    AgentFailure { code: None, cause: Cause::TimedOut, reason }
 }
 
 /// Runs a fence agent. Returns its standard output if it exits with 0, otherwise the reason of the
@@ -52,12 +84,31 @@ pub(crate) async fn run(
     kill: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
     let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
-    call(agent, command(agent).map_err(missing)?, options, secrets, kill).await
+    let (mut command, mut options) = (command(agent).map_err(missing)?, options);
+    prepare(agent, &mut command, &mut options, ENVIRONMENT.get_or_init(environment::read));
+    call(agent, command, options, secrets, kill).await
+}
+
+/// Gives an agent what it would inherit from Pacemaker, whose unit also loads the settings of SBD.
+fn prepare(
+    agent: &str,
+    command: &mut Command,
+    options: &mut Vec<(String, String)>,
+    settings: &Environment,
+) {
+    command.envs(crm_executor::environment::INHERITED).envs(SERVICE);
+    let of_sbd = VARIABLES.iter().filter(|variable| variable.name.starts_with("SBD_"));
+    command.envs(of_sbd.filter_map(|variable| Some((variable.name, settings.get(variable.name)?))));
+    if let Some(list) = settings.get("SBD_DEVICE").filter(|_| lacks_sbd_disks(agent, options)) {
+        let disks: Vec<String> =
+            disks_named(list).iter().map(|disk| disk.display().to_string()).collect();
+        options.push(("devices".to_owned(), disks.join(",")));
+    }
 }
 
 async fn call(
     agent: &str,
-    mut command: Command,
+    command: Command,
     options: Vec<(String, String)>,
     secrets: &[String],
     kill: oneshot::Receiver<()>,
@@ -72,7 +123,6 @@ async fn call(
         let value = value.replace(['\n', '\r'], " ");
         input.extend_from_slice(format!("{name}={value}\n").as_bytes());
     }
-    command.envs(crm_executor::environment::INHERITED);
     let ended = process::run(command, input, kill)
         .await
         .map_err(|error| format!("the fence agent {agent} cannot be run: {error}"))?;
@@ -92,7 +142,11 @@ async fn call(
             );
             Err(AgentFailure { code: Some(code), cause: Cause::Refused, reason })
         }
-        None => Err(format!("{agent} was killed before it had finished").into()),
+        None => {
+            let said = complaints::masked(secrets, &ended.stderr);
+            let said = complaint(&said).map(|line| format!(": {line}")).unwrap_or_default();
+            Err(format!("{agent} {KILLED}{said}").into())
+        }
     }
 }
 
@@ -165,10 +219,7 @@ pub(crate) async fn ask(
             }
             () = tokio::time::sleep_until(until) => {
                 drop(stop);
-                // It does not matter how it ended.
-                let _ = run.await;
-                let reason = format!("{agent} has not answered within {timeout_ms} ms");
-                return Err(AgentFailure { code: None, cause: Cause::TimedOut, reason });
+                return run.await.map_err(|failure| timed_out(agent, timeout_ms.into(), &failure));
             }
         };
         if result.is_ok() {
@@ -218,6 +269,46 @@ mod tests {
         let options = vec![("action".to_owned(), "off".to_owned())];
         let error = call("fence_x", command, options, &["sesame".to_owned()], killed).await;
         assert_eq!(error.unwrap_err().reason, "login with *** failed");
+    }
+
+    /// Runs a shell script as an agent.
+    async fn run_script(
+        agent: &str,
+        script: &str,
+        devices: Option<&str>,
+    ) -> Result<String, AgentFailure> {
+        let mut settings = Environment::default();
+        settings.read("SBD_DEVICE=\"/dev/a;/dev/b;\"");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", script]);
+        let mut options =
+            Vec::from_iter(devices.map(|disks| ("devices".to_owned(), disks.to_owned())));
+        prepare(agent, &mut command, &mut options, &settings);
+        let (_kill, killed) = oneshot::channel();
+        call(agent, command, options, &["sesame".to_owned()], killed).await
+    }
+
+    #[tokio::test]
+    async fn agents_get_the_environment_of_pacemakers_fencer() {
+        let output =
+            run_script("fence_x", "echo $PCMK_service $LC_ALL $SBD_DEVICE; cat", None).await;
+        assert_eq!(output.unwrap().trim(), "pacemaker-fenced C /dev/a;/dev/b;");
+    }
+
+    #[tokio::test]
+    async fn fence_sbd_gets_the_disks_of_the_node_unless_it_has_its_own() {
+        for (own, expected) in [(None, "devices=/dev/a,/dev/b"), (Some("/dev/c"), "devices=/dev/c")]
+        {
+            assert_eq!(run_script("fence_sbd", "cat", own).await.unwrap().trim(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_timeout_is_reported_with_the_last_words_of_the_agent() {
+        let killed =
+            run_script("fence_x", "echo busy for sesame >&2; kill -9 $$", None).await.unwrap_err();
+        let reason = timed_out("fence_x", 5, &killed).reason;
+        assert_eq!(reason, "fence_x has not answered within 5 ms: busy for ***");
     }
 
     #[test]

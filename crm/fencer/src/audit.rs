@@ -12,6 +12,7 @@ use membership_base::Rng;
 use serde::Serialize;
 
 use crate::device::{Configuration, Device};
+use crate::targets::SharedTarget;
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -87,6 +88,7 @@ pub fn audit(
         }];
     }
     let mut audit = Audit { config, agents, site, found: Vec::new() };
+    audit.shared_targets();
     audit.unused();
     audit.survivors();
     audit.circles();
@@ -116,6 +118,16 @@ impl<'a> Audit<'a> {
 
     fn serves(&self, device: &Device, member: &str, target: &str) -> bool {
         device.serves(member, target, self.agents.get(&device.agent))
+    }
+
+    /// Each node has its own BMC or plug.
+    fn shared_targets(&mut self) {
+        let members = self.site.nodes.iter().map(|node| &node.name);
+        let nodes: Vec<String> = members.chain(&self.site.remote_nodes).cloned().collect();
+        for shared in self.config.shared_targets(&nodes) {
+            let why = format!("{}, so resources would run twice", shared.consequence());
+            self.add(Severity::Error, shared.to_string(), why, SharedTarget::REMEDY);
+        }
     }
 
     /// What is configured and not used.

@@ -9,6 +9,8 @@ use std::time::Duration;
 use cib_model::{FenceAgent, FenceDevice, FenceLevel as Level, FenceTarget as Target, Fencing};
 use membership_base::Rng;
 
+use crate::agent::{SYSTEM_UUID, built_in_for_bmc};
+
 /// Maximum number of attempts of one action on one node.
 const TRIES_MAX: u32 = 100;
 
@@ -186,7 +188,7 @@ impl Configuration {
 }
 
 impl Device {
-    fn param(&self, name: &str) -> Option<&str> {
+    pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.params.get(name).map(String::as_str)
     }
 
@@ -262,10 +264,14 @@ impl Device {
         listed.iter().any(|h| *h == port || h.eq_ignore_ascii_case(target))
     }
 
-    fn port(&self, target: &str) -> String {
+    /// What `pcmk_host_map` has for a node.
+    pub(crate) fn mapped(&self, target: &str) -> Option<String> {
         let mut pairs = self.host_map().into_iter();
-        let own = pairs.find(|(node, _)| node.eq_ignore_ascii_case(target));
-        own.map_or_else(|| target.to_owned(), |(_, port)| port)
+        pairs.find(|(node, _)| node.eq_ignore_ascii_case(target)).map(|(_, port)| port)
+    }
+
+    fn port(&self, target: &str) -> String {
+        self.mapped(target).unwrap_or_else(|| target.to_owned())
     }
 
     /// Whether nodes have to be switched on by this device before they may run resources.
@@ -301,6 +307,19 @@ impl Device {
         lacks.then_some("the agent doesn't support 'on'")
     }
 
+    /// Whether a reboot is carried out as `off`, with `on` after the fence has ended. That needs an agent whose
+    /// reboot is known to be just that: a built-in one for BMCs, with no other action configured.
+    pub(crate) fn powers_on_later(&self, agent: Option<&FenceAgent>) -> bool {
+        let is_built_in = built_in_for_bmc(&self.agent).is_some()
+            && agent.is_some_and(|agent| agent.has(SYSTEM_UUID));
+        let is_plain =
+            |action: &&str| self.renamed(action).is_none_or(|renamed| renamed == *action);
+        is_built_in
+            && ["reboot", "off", "on"].iter().all(is_plain)
+            && !self.param("method").is_some_and(|method| method.eq_ignore_ascii_case("cycle"))
+            && !self.must_unfence(agent)
+    }
+
     /// The agent's input: the parameters without those meant for the cluster, the action (possibly
     /// renamed by `pcmk_ACTION_action`), and the target.
     pub fn options(
@@ -322,6 +341,8 @@ impl Device {
             let arguments = match (self.param("pcmk_host_argument"), agent) {
                 (Some("none"), _) => vec![],
                 (Some(argument), _) => vec![argument],
+                // They are two names of one option, of which the agent would take the last.
+                (None, _) if self.param("plug").or(self.param("port")).is_some() => vec![],
                 (None, Some(agent)) => agent.host_argument.into_iter().collect(),
                 (None, None) => vec!["plug", "port"],
             };

@@ -114,6 +114,30 @@ pub enum Message {
     /// The sender has finished with its device. What it says replaces what it said about the same
     /// devices and nodes.
     Verified(Vec<Check>),
+    /// The system UUID of the sender's host.
+    SystemUuid(String),
+    /// A device has switched a node on again after a fence, so nobody has to take that over.
+    PoweredOn {
+        /// The node.
+        target: String,
+        /// The device.
+        device: String,
+    },
+}
+
+impl Message {
+    /// The first version of the node protocol that has it.
+    pub fn since(&self) -> u8 {
+        match self {
+            Message::SystemUuid(_) | Message::PoweredOn { .. } => 12,
+            _ => 10,
+        }
+    }
+
+    /// Whether fencing works without it: nothing waits for it, and it is dropped if a member could not read it.
+    pub fn is_optional(&self) -> bool {
+        matches!(self, Message::SystemUuid(_) | Message::PoweredOn { .. })
+    }
 }
 
 /// The number of one agent run of this fencer.
@@ -262,7 +286,7 @@ pub enum Effect {
     Log(String),
     /// These members can no longer be fenced by the others, or can again.
     Readiness(Vec<Readiness>),
-    /// Kill the agent of this run, which only reads a state; [`Input::Finished`] is still expected.
+    /// Kill the agent of this run, which only reads a state or powers a node on; [`Input::Finished`] is still expected.
     EndRun {
         /// The run's number.
         run: RunId,

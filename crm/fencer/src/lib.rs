@@ -24,13 +24,16 @@ mod agent;
 mod audit;
 mod coverage;
 mod device;
+mod identity;
 mod interface;
 mod lockout;
 mod operation;
 mod power;
+mod power_on;
 mod readiness;
 mod record;
 mod steps;
+mod targets;
 mod verify;
 mod ways;
 
@@ -39,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
-pub use agent::{AGENT_FOLDERS, BUILT_IN, is_agent_name};
+pub use agent::{AGENT_FOLDERS, BUILT_IN, is_agent_name, lacks_sbd_disks};
 pub use audit::{Finding, Host, Severity, Site, audit};
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
@@ -49,6 +52,7 @@ pub use interface::{AgentFailure, Effect, Input, Message, RunId};
 use operation::{Known, Operation};
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 pub use record::{Cause, OperationId, Record, State};
+pub use targets::SharedTarget;
 use verify::Verifier;
 
 /// The exit status of a fence agent's `status` if the target is off.
@@ -93,6 +97,10 @@ pub struct Fencer {
     off: BTreeSet<(String, String)>,
     /// Nodes that have to be unfenced again; see [`lockout`].
     locked_out: BTreeSet<String>,
+    /// Reboots whose second half is outstanding; see [`power_on`].
+    power_ons: BTreeMap<power_on::Supply, power_on::PowerOn>,
+    /// The system UUIDs of the members; see [`identity`].
+    uuids: BTreeMap<String, identity::Uuid>,
     history: VecDeque<Record>,
     /// Whether other members may know of operations in progress that this one does not: not later
     /// than in the view that has brought them together, nor once part of the history was deleted, as
@@ -153,6 +161,8 @@ impl Fencer {
             listed: BTreeMap::new(),
             off: BTreeSet::new(),
             locked_out: BTreeSet::new(),
+            power_ons: BTreeMap::new(),
+            uuids: BTreeMap::new(),
             history: VecDeque::new(),
             accepts_pending: false,
             verifier: Verifier::default(),
@@ -179,6 +189,8 @@ impl Fencer {
             Input::View(names) => self.view(now, names),
             Input::Newcomers(names) => {
                 self.accepts_pending = !names.is_empty();
+                self.stop_watching(|(target, _)| names.contains(target));
+                self.uuids.retain(|node, _| *node == self.local || !names.contains(node));
                 self.abandon(now, |owner| names.contains(owner));
                 for operation in self.owned.values_mut() {
                     operation.members_restarted(now, &names);
@@ -189,6 +201,7 @@ impl Fencer {
                 self.report_lockouts(&names);
             }
             Input::Returned { target } => {
+                self.stop_watching(|supply| supply.0 == target);
                 let meant = self.pending.values().filter(|record| record.target == target);
                 self.outdated.extend(meant.map(|record| record.id.clone()));
             }
@@ -308,6 +321,7 @@ impl Fencer {
         self.off.retain(|(node, _)| !members.contains(node));
         self.withdraw_for_missing(|record| members.contains(&record.target));
         self.plan_checks(now);
+        self.announce_uuid();
         // One of the transitional members informs those that joined.
         if teller.as_ref() == Some(&self.local) && !alone {
             self.tell_newcomers();
@@ -337,6 +351,7 @@ impl Fencer {
 
     /// Operations directed by lost nodes will not end by themselves.
     fn abandon(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
+        self.take_over_power_ons(now, &is_lost);
         let lost = |r: &&Record| r.id.owner != self.local && is_lost(&r.id.owner);
         let orphaned: Vec<Record> = self.pending.values().filter(lost).cloned().collect();
         for mut record in orphaned {
@@ -411,7 +426,10 @@ impl Fencer {
                     operation.answered(sender, &device, covers);
                 }
             }
-            Message::End(record) => self.end(record),
+            Message::End(record) => {
+                self.watch_power_on(now, &record);
+                self.end(record);
+            }
             Message::Withdraw { id } => {
                 if !self.shared.contains(&id)
                     && let Some(operation) = self.owned.get_mut(&id)
@@ -429,6 +447,8 @@ impl Fencer {
             }
             Message::Verify { device } => self.claimed(now, sender, device),
             Message::Verified(found) => self.learn_checks(now, sender, found),
+            Message::SystemUuid(text) => self.learn_uuid(sender, &text),
+            Message::PoweredOn { target, device } => self.powered_on(&target, &device),
         }
     }
 
@@ -633,14 +653,19 @@ impl Fencer {
     /// Advances every operation that this node directs, in the order of the requests. Once one has
     /// released a device, all are advanced again: an earlier one may be waiting for the device.
     fn advance(&mut self, now: Instant) {
+        self.suspend_power_ons();
         while self.advance_until_release(now) {}
+        if self.begin_power_ons(now) {
+            while self.advance_until_release(now) {}
+        }
     }
 
     /// Whether an operation has released a device; those after it have yet to be advanced.
     fn advance_until_release(&mut self, now: Instant) -> bool {
         let first = |id: &&OperationId| self.is_first(id);
         let mut ids: Vec<OperationId> = self.owned.keys().filter(first).cloned().collect();
-        ids.sort_by_key(|id| self.order.get(id).copied());
+        // Power-ons are in no order, and fences get a device first.
+        ids.sort_by_key(|id| self.order.get(id).copied().unwrap_or(u64::MAX));
         ids.iter().any(|id| {
             let before = self.device_used_by(id);
             self.advance_one(now, id);
@@ -700,13 +725,16 @@ impl Fencer {
                     }
                 }
                 operation::Step::End { state, cause, device, executor } => {
-                    self.owned.remove(id);
-                    let at_s = self.wall_s(now);
-                    if let Some(record) = self.pending.get(id) {
-                        let record =
-                            Record { state, cause, device, executor, at_s, ..record.clone() };
-                        self.effects.push_back(Effect::Broadcast(Message::End(record)));
+                    if let Some(operation) = self.owned.remove(id).filter(|_| state == State::Done)
+                    {
+                        self.power_on_later(id, &operation);
                     }
+                    let Some(record) = self.pending.get(id) else {
+                        return self.power_on_ended(now, id, (state, cause), executor);
+                    };
+                    let at_s = self.wall_s(now);
+                    let record = Record { state, cause, device, executor, at_s, ..record.clone() };
+                    self.effects.push_back(Effect::Broadcast(Message::End(record)));
                 }
             }
         }
@@ -745,6 +773,7 @@ impl Fencer {
                 same(r) && (incarnation.is_none() || incarnation == r.incarnation)
             });
         }
+        self.supersede_power_ons(&record);
         self.history.push_back(record.clone());
         self.note_end(&record, record.device.is_some());
         self.effects.push_back(Effect::Ended { tickets, record, outdated });

@@ -171,6 +171,33 @@ impl Operation {
         }
     }
 
+    /// The same, planned as one run of this device.
+    pub(crate) fn by_device(
+        mut self,
+        device: &str,
+        config: &Configuration,
+        agents: &Agents,
+    ) -> Operation {
+        (self.config, self.agents) = (config.clone(), agents.clone());
+        (self.prepared, self.planned) = (true, true);
+        if config.devices.contains_key(device) {
+            let steps = self.steps(&[device.to_owned()]);
+            self.levels.push_back(steps);
+        } else {
+            self.errors.push(format!("the device {device} is no longer configured"));
+        }
+        self
+    }
+
+    /// The devices that have yet to switch the target on again, once it has succeeded.
+    pub(crate) fn left_off(&self) -> &[String] {
+        self.levels.front().map_or(&[], |level| &level.left_off)
+    }
+
+    pub(crate) fn timeout_ms(&self) -> u64 {
+        self.order.timeout_ms
+    }
+
     /// Whether it still has to be told what is known.
     pub(crate) fn is_new(&self) -> bool {
         !self.prepared && self.outcome.is_none()
@@ -214,7 +241,7 @@ impl Operation {
         let timeout_ms = device.timeout_ms(action).unwrap_or(QUERY_TIMEOUT_MS);
         Question {
             device: device.id.clone(),
-            executors: self.executors_for(device, action),
+            executors: self.executors_for(device, action, action),
             timeout: Duration::from_millis(timeout_ms) + GRACE_MIN,
             asking: None,
             asked: false,
@@ -522,6 +549,11 @@ impl Operation {
                      off before any switches it on"
                 ));
             }
+            None if task.configured_as != *action => {
+                self.said.push(format!(
+                    "{id} switches {target} off, and on again after the fence has ended"
+                ));
+            }
             None if self.order.action == "reboot" && action == "off" => {
                 let agent = &device.agent;
                 self.said.push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
@@ -532,7 +564,7 @@ impl Operation {
             self.said
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
-        self.executors = self.executors_for(device, action);
+        self.executors = self.executors_for(device, action, &task.configured_as);
         self.spent = None;
         let wait = delay.drawn + *requested;
         self.not_before = now + wait;
@@ -614,10 +646,15 @@ impl Operation {
     /// The owner tries first, as often as the device allows, then each other member once. No node
     /// powers itself off: the agent would die with it before it could power it on again. Members
     /// that may not use the device because of their location score never do.
-    fn executors_for(&self, device: &Device, action: &str) -> VecDeque<String> {
+    fn executors_for(
+        &self,
+        device: &Device,
+        action: &str,
+        configured_as: &str,
+    ) -> VecDeque<String> {
         let target = &self.order.target;
         let members = self.members.iter().filter(|member| !device.banned.contains(*member));
-        let tries = device.tries(action) as usize;
+        let tries = device.tries(configured_as) as usize;
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
             let target = members.filter(|member| *member == target);
             return target.flat_map(|target| std::iter::repeat_n(target.clone(), tries)).collect();
@@ -713,29 +750,42 @@ impl Operation {
 
     /// The runs of a level. What unfences switches a node on only once the node is back.
     fn steps(&mut self, devices: &[String]) -> Steps {
+        let is_later = |id: &&String| {
+            let device = &self.config.devices[*id];
+            self.order.action == "reboot" && device.powers_on_later(self.agents.get(&device.agent))
+        };
+        let left_off: Vec<String> = devices.iter().filter(is_later).cloned().collect();
+        if let ([device], false) = (devices, left_off.is_empty()) {
+            let mut off = Task { action: "off".to_owned(), ..self.task(device, "reboot", false) };
+            let config = &self.config.devices[device];
+            off.timeout_ms =
+                config.timeout_ms("reboot").or(config.timeout_ms("off")).unwrap_or(off.timeout_ms);
+            return Steps { tasks: [off].into(), split: None, left_off };
+        }
         if devices.len() < 2 || self.order.action != "reboot" {
             let action = self.order.action.clone();
             let tasks = devices.iter().map(|device| self.task(device, &action, false)).collect();
-            return Steps { tasks, split: None };
+            return Steps { tasks, split: None, left_off };
         }
         let mut split = Split::new(devices.len());
         let mut tasks: VecDeque<Task> =
             devices.iter().map(|device| self.task(device, "off", false)).collect();
-        for id in devices.iter().filter(|id| !self.must_unfence(id)) {
+        for id in devices.iter().filter(|id| !self.must_unfence(id) && !left_off.contains(id)) {
             let device = &self.config.devices[id];
             match device.stays_off(self.agents.get(&device.agent)) {
                 Some(why) => split.stay_off.push((id.clone(), why)),
                 None => tasks.push_back(self.task(id, "on", true)),
             }
         }
-        Steps { tasks, split: Some(split) }
+        Steps { tasks, split: Some(split), left_off }
     }
 
     /// How long all agents together may take, with a fifth for what is between them.
     fn total(&self) -> Duration {
         let longest = |task: &Task| {
             let device = &self.config.devices[&task.device];
-            let executors = BTreeSet::from_iter(self.executors_for(device, &task.action));
+            let executors =
+                BTreeSet::from_iter(self.executors_for(device, &task.action, &task.configured_as));
             let others = u32::try_from(executors.len()).unwrap_or(u32::MAX).checked_sub(1)?;
             Some(task.timeout().saturating_mul(others).saturating_add(task.longest()))
         };
@@ -752,6 +802,7 @@ impl Operation {
         Task {
             device: device.to_owned(),
             action: action.to_owned(),
+            configured_as: action.to_owned(),
             timeout_ms: config.timeout_ms(action).unwrap_or(self.order.timeout_ms),
             delay: delay.copied().unwrap_or_default(),
             requested: Duration::ZERO,

@@ -7,6 +7,10 @@ use cib_model::WATCHDOG_AGENT;
 use serde::{Deserialize, Serialize};
 
 use crate::device::{Agents, Configuration, Device};
+use crate::targets::SharedTarget;
+
+/// Part of each reason that means that a device works, but on another host. Members exchange reasons as text.
+pub(crate) const WRONG_HOST: &str = "it would fence another host";
 
 /// What a member has found out about a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,6 +191,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) agents: &'a Agents,
     pub(crate) members: &'a BTreeSet<String>,
     pub(crate) checks: &'a Checks,
+    pub(crate) shared: &'a [SharedTarget],
 }
 
 impl Evidence<'_> {
@@ -208,11 +213,18 @@ impl Evidence<'_> {
             problems: Vec::new(),
             verified_s: None,
         };
-        let mut best = Works::No;
+        let (mut best, mut is_misdirected) = (Works::No, false);
         for way in &ways {
             // Every device counts, so that all problems are found.
             let works = way.iter().map(|device| self.works(device, node, &mut out));
-            best = best.max(works.fold(Works::Yes, Works::min));
+            let works = works.fold(Works::Yes, Works::min);
+            // A device for another host reports success, so later ways are never tried.
+            is_misdirected |=
+                best == Works::No && way.iter().any(|device| self.is_wrong(device, &out));
+            best = best.max(works);
+        }
+        if is_misdirected {
+            best = Works::No;
         }
         if ways.is_empty() {
             best = self.without_way(node, &mut out);
@@ -224,6 +236,22 @@ impl Evidence<'_> {
             Works::No => Ready::No,
         };
         out
+    }
+
+    /// The node with which this one shares the target of a device.
+    fn shared_by(&self, device: &Device, node: &str) -> Option<&SharedTarget> {
+        self.shared.iter().find(|shared| {
+            let mut uses = shared.nodes.iter().zip(&shared.devices);
+            uses.any(|(name, id)| name.eq_ignore_ascii_case(node) && *id == device.id)
+        })
+    }
+
+    /// Whether a device may switch another host, according to the problems found so far.
+    fn is_wrong(&self, device: &Device, found: &Readiness) -> bool {
+        let says_so = |problem: &Problem| {
+            problem.device.as_ref() == Some(&device.id) && problem.reason.contains(WRONG_HOST)
+        };
+        self.shared_by(device, &found.node).is_some() || found.problems.iter().any(says_so)
     }
 
     /// There is no way to fence a node, or none is known yet.
@@ -268,6 +296,10 @@ impl Evidence<'_> {
 
     /// Whether at least one member can use a device to fence a node.
     fn works(&self, device: &Device, node: &str, out: &mut Readiness) -> Works {
+        if let Some(shared) = self.shared_by(device, node) {
+            out.note(Some(&device.id), None, &format!("{shared}, so {}", shared.consequence()));
+            return Works::No;
+        }
         let agent = self.agents.get(&device.agent);
         let mut users = self.members.iter().filter(|m| device.serves(m, node, agent)).peekable();
         if users.peek().is_none() {

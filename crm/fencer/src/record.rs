@@ -3,6 +3,9 @@
 use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
 
+/// The client of an `on` that should have completed a reboot.
+pub(crate) const POWER_ON_CLIENT: &str = "power-on-after-reboot";
+
 /// An operation's id, unique in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OperationId {
@@ -64,6 +67,25 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether it says that a node was fenced for a reboot, and has stayed off.
+    pub fn is_failed_power_on(&self) -> bool {
+        self.action == "on"
+            && self.client == POWER_ON_CLIENT
+            && matches!(self.state, State::Failed(_))
+    }
+
+    /// What an operator is told if [`Record::is_failed_power_on`].
+    pub fn left_off(&self) -> Option<String> {
+        let State::Failed(reason) = &self.state else { return None };
+        self.is_failed_power_on().then(|| {
+            format!(
+                "Node {} was fenced, but could not be powered on again: {reason}. Recovery is not affected. Power it \
+                 on with its BMC or its power button.",
+                self.target
+            )
+        })
+    }
+
     /// How it has ended, for the log.
     pub(crate) fn summary(&self) -> String {
         let Record { target, action, client, .. } = self;

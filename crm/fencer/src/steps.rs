@@ -10,6 +10,8 @@ use crate::device::Delay;
 pub(crate) struct Task {
     pub(crate) device: String,
     pub(crate) action: String,
+    /// The action whose `pcmk_ACTION_retries` applies.
+    pub(crate) configured_as: String,
     pub(crate) timeout_ms: u64,
     /// The delay of the device.
     pub(crate) delay: Delay,
@@ -35,6 +37,8 @@ impl Task {
 pub(crate) struct Steps {
     pub(crate) tasks: VecDeque<Task>,
     pub(crate) split: Option<Split>,
+    /// The devices that switch the node on again after the operation has ended.
+    pub(crate) left_off: Vec<String>,
 }
 
 /// A reboot by several devices, which power the node together: all have to be off before any is

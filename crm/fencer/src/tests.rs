@@ -6,7 +6,9 @@ mod devices;
 mod dumps;
 mod lockout;
 mod members;
+mod power_on;
 mod requests;
+mod targets;
 mod verify;
 
 fn at(ms: u64) -> Instant {
@@ -29,6 +31,11 @@ fn device(id: &str, params: &str) -> String {
         "<primitive id='{id}' class='stonith' type='fence_x'>\
          <instance_attributes id='{id}-p'>{pairs}</instance_attributes></primitive>"
     )
+}
+
+/// A device with another agent than `fence_x`.
+fn device_of(agent: &str, id: &str, params: &str) -> String {
+    device(id, params).replace("fence_x", agent)
 }
 
 /// Answers what an executor runs with these options.

@@ -13,8 +13,9 @@ use std::time::Duration;
 use cib_model::WATCHDOG_AGENT;
 use membership_base::Instant;
 
+use crate::agent::SYSTEM_UUID;
 use crate::device::{Configuration, Device, HostCheck, listed_hosts};
-use crate::readiness::{Check, Checks, Evidence, Readiness, Ready};
+use crate::readiness::{Check, Checks, Evidence, Readiness, Ready, WRONG_HOST};
 use crate::{AgentFailure, Effect, Fencer, Message, RunFor, RunId, STATUS_OFF};
 
 /// How long a device may take to answer, unless it has its own timeout.
@@ -63,7 +64,13 @@ enum Stage {
     /// Waits for its own claim until that time.
     Claiming(Key, Instant),
     /// Waits for an agent until that time.
-    Running { run: RunId, until: Instant, interrupted: bool },
+    Running {
+        run: RunId,
+        until: Instant,
+        interrupted: bool,
+        /// The device has told the node's state, and is asked for its UUID.
+        identifies: bool,
+    },
 }
 
 /// The state of the verification.
@@ -95,7 +102,9 @@ impl Fencer {
         {
             return Vec::new();
         }
+        let members: Vec<String> = self.members.iter().cloned().collect();
         let evidence = Evidence {
+            shared: &self.config.shared_targets(&members),
             config: &self.config,
             agents: &self.agents,
             members: &self.members,
@@ -292,12 +301,19 @@ impl Fencer {
             None if device.host_check(agent) == HostCheck::DynamicList => "list",
             None => "monitor",
         };
-        let timeout_ms = device.timeout_ms(action).unwrap_or(TIMEOUT_MS);
-        let target = key.1.clone();
-        let purpose = RunFor::Verification { key, device: Box::new(device.clone()) };
-        let run = self.start_run(purpose, &device, action, target.as_deref(), timeout_ms);
+        self.start_check(now, key, &device, action, &device.agent);
+    }
+
+    fn start_check(&mut self, now: Instant, key: Key, device: &Device, action: &str, agent: &str) {
+        let identifies = action == SYSTEM_UUID;
+        let timeout_ms =
+            device.timeout_ms(if identifies { "status" } else { action }).unwrap_or(TIMEOUT_MS);
+        let options = device.options(action, key.1.as_deref(), self.agents.get(&device.agent));
+        let run = self.new_run(RunFor::Verification { key, device: Box::new(device.clone()) });
+        let (device, agent) = (device.id.clone(), agent.to_owned());
+        self.effects.push_back(Effect::Run { run, device, agent, options, timeout_ms });
         let until = now + Duration::from_millis(timeout_ms) + ENDS_WITHIN;
-        self.verifier.stage = Stage::Running { run, until, interrupted: false };
+        self.verifier.stage = Stage::Running { run, until, interrupted: false, identifies };
     }
 
     /// A node is to be fenced, and its device may accept one login at a time.
@@ -332,17 +348,41 @@ impl Fencer {
         result: Result<String, AgentFailure>,
     ) {
         match self.verifier.stage {
-            Stage::Running { run: current, interrupted, .. } if current == run => {
-                if interrupted && result.is_err() {
+            Stage::Running { run: current, interrupted, identifies, .. } if current == run => {
+                let node = key.1.as_deref().filter(|_| result.is_ok() && !identifies);
+                let next = node.and_then(|node| self.identifying_agent(device, node));
+                if interrupted && (result.is_err() || next.is_some()) {
                     // That says nothing about the device.
                     self.verifier.stage = Stage::Idle;
                     self.effects.push_back(Effect::Broadcast(Message::Verified(Vec::new())));
+                } else if let Some(agent) = next {
+                    self.start_check(now, key, device, SYSTEM_UUID, agent);
                 } else {
+                    let result = if identifies { self.identified(&key, result) } else { result };
                     self.conclude(now, key, device, result);
                 }
             }
             _ => {}
         }
+    }
+
+    /// The result of a check whose device was asked for its UUID. If it does not tell, what it said last stands:
+    /// the built-in agent may be unable to use a BMC that the configured one can.
+    fn identified(
+        &self,
+        key: &Key,
+        result: Result<String, AgentFailure>,
+    ) -> Result<String, AgentFailure> {
+        let problem = match (result, &key.1) {
+            (Ok(output), Some(node)) => self.mismatch(node, &output),
+            _ => {
+                let mut own = self.verifier.checks.get(&self.local).into_iter().flatten();
+                let last = own.find(|check| check.device == key.0 && check.target == key.1);
+                last.and_then(|check| check.problem.clone())
+                    .filter(|problem| problem.contains(WRONG_HOST))
+            }
+        };
+        problem.map_or_else(|| Ok(String::new()), |problem| Err(problem.into()))
     }
 
     /// A device has answered, or not.
@@ -432,7 +472,7 @@ impl Fencer {
             // Nodes without access to their storage are off in this sense.
             Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
             Some(node) if self.members.contains(node) => Some(format!(
-                "it says that node {node} is off, which is up: it would fence another host. Correct \
+                "it says that node {node} is off, which is up: {WRONG_HOST}. Correct \
                  its address, pcmk_host_list or pcmk_host_map"
             )),
             Some(_) => None,

@@ -15,6 +15,7 @@ impl Message {
     fn since(&self) -> u8 {
         match self {
             Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
+            Message::Fencer(message) => message.since(),
             Message::Barrier(_) => BarrierMessage::SINCE,
             Message::Ping(_) => PingMessage::SINCE,
             _ => 10,
@@ -23,6 +24,9 @@ impl Message {
 
     /// Whether plans, and replies to tools, have to wait until the node has heard its own message.
     pub(crate) fn is_awaited(&self) -> bool {
+        if let Message::Fencer(message) = self {
+            return !message.is_optional();
+        }
         !matches!(
             self,
             Message::History(_)

@@ -217,3 +217,13 @@ fn what_is_written_for_nothing_is_named() {
         ],
     );
 }
+
+#[test]
+fn one_bmc_for_two_nodes_is_an_error() {
+    let text = sound().replace("fence_x", "fence_ipmilan");
+    let text = text.replacen("value='10.1.0.1'", "value='10.1.0.9'", 1).replace(
+        "'pdu' class='stonith' type='fence_ipmilan'",
+        "'pdu' class='stonith' type='fence_apc'",
+    );
+    check(&text, &site(&["a", "b", "c"]), &["Error: nodes b and c have the same BMC 10.1.0.1"]);
+}

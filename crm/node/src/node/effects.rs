@@ -128,8 +128,17 @@ impl Node {
         }
     }
 
+    /// The same node on a host with this system UUID, by which the others recognize its BMC.
+    #[must_use]
+    pub fn with_system_uuid(mut self, uuid: &str) -> Node {
+        self.fencer.set_system_uuid(uuid);
+        self
+    }
+
     pub(super) fn fencer_effect(&mut self, now: Instant, effect: crm_fencer::Effect) {
         match effect {
+            crm_fencer::Effect::Broadcast(message)
+                if message.is_optional() && message.since() > self.view.version => {}
             crm_fencer::Effect::Broadcast(message) => self.send(Message::Fencer(message)),
             crm_fencer::Effect::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
@@ -172,6 +181,7 @@ impl Node {
             }
             crm_fencer::Effect::Ended { tickets, record, outdated } => {
                 self.alert_fencing(now, &record);
+                self.effects.extend(record.left_off().map(|text| Effect::Log(Level::Error, text)));
                 let error = match &record.state {
                     State::Failed(reason) => Some(reason.clone()),
                     State::Done | State::Pending => None,

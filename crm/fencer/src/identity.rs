@@ -1,0 +1,140 @@
+//! Whether a BMC belongs to the node that it is configured for.
+//!
+//! Members announce the system UUID of their host. When a device is verified, the BMC is asked for its own. The
+//! built-in agents do that for stock agents as well, which cannot.
+
+use crate::agent::built_in_for_bmc;
+use crate::device::Device;
+use crate::readiness::WRONG_HOST;
+use crate::{Effect, Fencer, Message};
+
+/// The permanent node attribute that replaces a node's own UUID. Any value that is not a UUID, such as `none`,
+/// switches the comparison off.
+const ATTRIBUTE: &str = "fence-uuid";
+
+/// What boards without a UUID of their own report.
+const PLACEHOLDERS: [u128; 3] = [0, u128::MAX, 0x0300_0200_0400_0500_0006_0007_0008_0009];
+
+/// The UUID of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Uuid([u8; 16]);
+
+impl Uuid {
+    /// `None` unless the text is a UUID that can identify a host.
+    pub(crate) fn parse(text: &str) -> Option<Uuid> {
+        let digits = text.trim().replace('-', "");
+        let is_hex = digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let uuid = Uuid(u128::from_str_radix(&digits, 16).ok().filter(|_| is_hex)?.to_be_bytes());
+        PLACEHOLDERS.iter().all(|known| !uuid.matches(Uuid(known.to_be_bytes()))).then_some(uuid)
+    }
+
+    /// SMBIOS, RFC 4122 and IPMI each have their own byte order, and BMCs use all of them.
+    fn matches(self, other: Uuid) -> bool {
+        let swapped = |mut bytes: [u8; 16]| {
+            for field in [0..4, 4..6, 6..8] {
+                bytes[field].reverse();
+            }
+            bytes
+        };
+        let orders = [self.0, swapped(self.0)];
+        let reversed = orders.map(|bytes| u128::from_le_bytes(bytes).to_be_bytes());
+        orders.contains(&other.0) || reversed.contains(&other.0)
+    }
+}
+
+impl std::fmt::Display for Uuid {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
+        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    }
+}
+
+impl Fencer {
+    /// Tells the fencer the system UUID of its host, before the first view.
+    pub fn set_system_uuid(&mut self, text: &str) {
+        self.uuids.extend(Uuid::parse(text).map(|uuid| (self.local.clone(), uuid)));
+    }
+
+    /// In each view, because members of an earlier release may have kept the last message from being sent.
+    pub(crate) fn announce_uuid(&mut self) {
+        self.uuids.retain(|node, _| *node == self.local || self.members.contains(node));
+        if let Some(uuid) = self.uuids.get(&self.local) {
+            self.effects.push_back(Effect::Broadcast(Message::SystemUuid(uuid.to_string())));
+        }
+    }
+
+    pub(crate) fn learn_uuid(&mut self, member: &str, text: &str) {
+        self.uuids.extend(Uuid::parse(text).map(|uuid| (member.to_owned(), uuid)));
+    }
+
+    /// The UUID that the BMC of a node should report. One that several members have identifies none of them:
+    /// they are containers or clones.
+    fn expected_uuid(&self, node: &str) -> Option<Uuid> {
+        if let Some(text) =
+            self.config.node_attributes.get(&(node.to_owned(), ATTRIBUTE.to_owned()))
+        {
+            return Uuid::parse(text);
+        }
+        let own = *self.uuids.get(node)?;
+        (self.uuids.values().filter(|uuid| **uuid == own).count() == 1).then_some(own)
+    }
+
+    /// The agent that can ask a device for the UUID of a node, if there is one to compare it with.
+    pub(crate) fn identifying_agent(&self, device: &Device, node: &str) -> Option<&'static str> {
+        self.expected_uuid(node).and(built_in_for_bmc(&device.agent))
+    }
+
+    /// Why the output of that agent means that the device is not the node's.
+    pub(crate) fn mismatch(&self, node: &str, output: &str) -> Option<String> {
+        let (expected, reported) = (self.expected_uuid(node)?, Uuid::parse(output)?);
+        if reported.matches(expected) {
+            return None;
+        }
+        let owner = self
+            .members
+            .iter()
+            .find(|member| self.expected_uuid(member).is_some_and(|uuid| reported.matches(uuid)));
+        Some(match owner {
+            Some(owner) => format!(
+                "it is the BMC of node {owner}, according to its system UUID: {WRONG_HOST}. Correct its address"
+            ),
+            None => format!(
+                "it reports the system UUID {reported}, but node {node} has {expected}: {WRONG_HOST}. Correct its \
+                 address; if that is right, set the node attribute {ATTRIBUTE} to the reported UUID"
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uuids_match_in_the_byte_orders_of_smbios_rfc_4122_and_ipmi() {
+        let node = Uuid::parse("00112233-4455-6677-8899-aabbccddeeff\n").unwrap();
+        assert_eq!(node.to_string(), "00112233-4455-6677-8899-aabbccddeeff");
+        for (reported, matches) in [
+            ("00112233-4455-6677-8899-AABBCCDDEEFF", true),
+            ("33221100-5544-7766-8899-aabbccddeeff", true),
+            ("ccddeeff-aabb-8899-7766-554433221100", true),
+            ("00112233-4455-6677-8899-aabbccddffee", false),
+        ] {
+            assert_eq!(Uuid::parse(reported).unwrap().matches(node), matches, "{reported}");
+        }
+    }
+
+    #[test]
+    fn placeholders_and_other_text_identify_nothing() {
+        for text in [
+            "",
+            "N/A",
+            "00000000-0000-0000-0000-000000000000",
+            "FFFFFFFF-FFFF-FFFF-FFFF-FFFFFFFFFFFF",
+            "00020003-0004-0005-0006-000700080009",
+            "+0112233-4455-6677-8899-aabbccddeeff",
+        ] {
+            assert_eq!(Uuid::parse(text), None, "{text}");
+        }
+    }
+}

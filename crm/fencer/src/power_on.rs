@@ -1,0 +1,204 @@
+//! The second half of a reboot by a built-in power agent.
+//!
+//! The fence ends as soon as "off" is confirmed, so that recovery does not wait for the BMC to power the host on.
+//! The fence's owner does that afterwards, as an operation that has no entry in the history unless it fails: a
+//! successful `on` there would mean that the node is unfenced.
+//!
+//! Invariants:
+//! - a power-on is suspended while another fence of the node is pending, and dropped if that succeeds, so a node
+//!   that is fenced with `off` stays off;
+//! - if the owner is lost first, another member takes over.
+
+use std::time::Duration;
+
+use membership_base::Instant;
+
+use crate::operation::{Operation, Order};
+use crate::record::POWER_ON_CLIENT;
+use crate::{Cause, Effect, Fencer, MANUAL, Message, OperationId, Record, RunFor, State};
+
+/// How long the other members are ready to take over if they do not hear that it is done. An owner that has run a
+/// stock agent, or is of an earlier release, says nothing.
+const WATCH_TIME: Duration = Duration::from_secs(120);
+/// The timeout of the agent after a takeover, unless the device sets one.
+const TAKEOVER_TIMEOUT_MS: u64 = 60_000;
+
+/// A node, and a device that has switched it off.
+pub(crate) type Supply = (String, String);
+
+/// A device that has yet to switch a node on again.
+pub(crate) struct PowerOn {
+    /// The fence that has switched it off.
+    fence: OperationId,
+    timeout_ms: u64,
+    stage: Stage,
+}
+
+enum Stage {
+    /// It is up to another member.
+    Watching { director: String, until: Instant },
+    /// It is up to this member.
+    Due,
+    /// This operation carries it out.
+    Running(OperationId),
+}
+
+impl Fencer {
+    /// A fence that this member has directed has succeeded, and left these devices off.
+    pub(crate) fn power_on_later(&mut self, fence: &OperationId, operation: &Operation) {
+        for device in operation.left_off() {
+            let supply = (operation.target().to_owned(), device.clone());
+            let (fence, timeout_ms) = (fence.clone(), operation.timeout_ms());
+            self.power_ons.insert(supply, PowerOn { fence, timeout_ms, stage: Stage::Due });
+        }
+    }
+
+    /// The owner of an operation says that it has ended.
+    pub(crate) fn watch_power_on(&mut self, now: Instant, record: &Record) {
+        let Record { id, target, device: Some(last), .. } = record else { return };
+        if record.is_failed_power_on() {
+            return self.powered_on(target, last);
+        }
+        if record.action != "reboot" || record.state != State::Done || id.owner == self.local {
+            return;
+        }
+        let levels = self.config.levels_for(target).into_iter().flatten();
+        let level = levels.map(|level| level.devices).find(|devices| devices.contains(last));
+        for device in level.unwrap_or_else(|| vec![last.clone()]) {
+            let known = self.config.devices.get(&device);
+            if known.is_some_and(|known| known.powers_on_later(self.agents.get(&known.agent))) {
+                let stage = Stage::Watching { director: id.owner.clone(), until: now + WATCH_TIME };
+                let power_on =
+                    PowerOn { fence: id.clone(), timeout_ms: TAKEOVER_TIMEOUT_MS, stage };
+                self.power_ons.insert((target.clone(), device), power_on);
+            }
+        }
+    }
+
+    /// Nobody has to take over any more.
+    pub(crate) fn powered_on(&mut self, target: &str, device: &str) {
+        self.stop_watching(|supply| (supply.0.as_str(), supply.1.as_str()) == (target, device));
+    }
+
+    pub(crate) fn stop_watching(&mut self, is_meant: impl Fn(&Supply) -> bool) {
+        self.power_ons
+            .retain(|supply, it| !(matches!(it.stage, Stage::Watching { .. }) && is_meant(supply)));
+    }
+
+    /// The first remaining member replaces a director that is lost.
+    pub(crate) fn take_over_power_ons(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
+        self.power_ons
+            .retain(|_, it| !matches!(it.stage, Stage::Watching { until, .. } if until <= now));
+        for ((target, _), power_on) in &mut self.power_ons {
+            let Stage::Watching { director, .. } = &power_on.stage else { continue };
+            if !is_lost(director) {
+                continue;
+            }
+            let next = self.members.iter().find(|member| *member != target && !is_lost(member));
+            power_on.stage = match next.filter(|next| **next != self.local) {
+                Some(next) => Stage::Watching { director: next.clone(), until: now + WATCH_TIME },
+                None => Stage::Due,
+            };
+        }
+    }
+
+    /// A later fence decides whether the node is to be on.
+    pub(crate) fn supersede_power_ons(&mut self, record: &Record) {
+        let by_device = record.device.as_deref().is_some_and(|device| device != MANUAL);
+        if record.state == State::Done && record.action != "on" && by_device {
+            let is_older = |supply: &Supply, it: &mut PowerOn| {
+                supply.0 == record.target && it.fence != record.id
+            };
+            let older: Vec<_> = self.power_ons.extract_if(.., is_older).collect();
+            for (_, power_on) in older {
+                self.interrupt(&power_on.stage);
+            }
+        }
+    }
+
+    fn interrupt(&mut self, stage: &Stage) {
+        let Stage::Running(own) = stage else { return };
+        self.owned.remove(own);
+        for (run, purpose) in &self.running {
+            if matches!(purpose, RunFor::Attempt { id, .. } if id == own) {
+                self.effects.push_back(Effect::EndRun { run: *run });
+            }
+        }
+    }
+
+    /// The power-ons at a stage, with or without another pending fence of their node.
+    fn power_ons_at(&self, is_at: fn(&Stage) -> bool, is_contested: bool) -> Vec<Supply> {
+        let contests = |target: &String, it: &PowerOn| {
+            self.pending
+                .values()
+                .any(|r| r.target == *target && r.action != "on" && r.id != it.fence)
+        };
+        let all = self.power_ons.iter();
+        let meant = all
+            .filter(|((target, _), it)| is_at(&it.stage) && contests(target, it) == is_contested);
+        meant.map(|(supply, _)| supply.clone()).collect()
+    }
+
+    pub(crate) fn suspend_power_ons(&mut self) {
+        for supply in self.power_ons_at(|stage| matches!(stage, Stage::Running(_)), true) {
+            let Some(power_on) = self.power_ons.get_mut(&supply) else { continue };
+            let stage = std::mem::replace(&mut power_on.stage, Stage::Due);
+            self.interrupt(&stage);
+        }
+    }
+
+    /// Returns whether it has begun an operation.
+    pub(crate) fn begin_power_ons(&mut self, now: Instant) -> bool {
+        let due = self.power_ons_at(|stage| matches!(stage, Stage::Due), false);
+        for supply in &due {
+            let id = OperationId { owner: self.local.clone(), ..self.new_id(&supply.0) };
+            let Some(power_on) = self.power_ons.get_mut(supply) else { continue };
+            power_on.stage = Stage::Running(id.clone());
+            let order = Order {
+                target: supply.0.clone(),
+                action: "on".to_owned(),
+                timeout_ms: power_on.timeout_ms,
+                delay_ms: None,
+                if_missing: false,
+            };
+            let operation = Operation::new(&self.members, &self.local, order, now);
+            self.owned.insert(id, operation.by_device(&supply.1, &self.config, &self.agents));
+        }
+        !due.is_empty()
+    }
+
+    /// An operation has ended that is not in the history.
+    pub(crate) fn power_on_ended(
+        &mut self,
+        now: Instant,
+        id: &OperationId,
+        (state, cause): (State, Option<Cause>),
+        executor: Option<String>,
+    ) {
+        let is_it =
+            |_: &Supply, it: &mut PowerOn| matches!(&it.stage, Stage::Running(own) if own == id);
+        let Some(((target, device), _)) = self.power_ons.extract_if(.., is_it).next() else {
+            return;
+        };
+        let message = match state {
+            State::Failed(reason) => Message::End(Record {
+                id: id.clone(),
+                target,
+                action: "on".to_owned(),
+                incarnation: None,
+                client: POWER_ON_CLIENT.to_owned(),
+                state: State::Failed(reason),
+                cause,
+                device: Some(device),
+                executor,
+                at_s: self.wall_s(now),
+            }),
+            State::Done | State::Pending => {
+                self.effects
+                    .push_back(Effect::Log(format!("{device} has powered {target} on again")));
+                Message::PoweredOn { target, device }
+            }
+        };
+        self.effects.push_back(Effect::Broadcast(message));
+    }
+}

@@ -1,0 +1,181 @@
+//! A device must belong to its node.
+
+use super::*;
+
+/// The shared targets of devices, each given as `AGENT NAME=VALUE …`, in a cluster of `a`, `b` and `c`.
+fn shared(devices: &[&str], levels: &str) -> Vec<String> {
+    let device = |(at, text): (usize, &&str)| {
+        let (agent, params) = text.split_once(' ').unwrap();
+        let params = params.replace("for=", "pcmk_host_list=").replace("map=", "pcmk_host_map=");
+        device_of(&format!("fence_{agent}"), &format!("d{at}"), &params)
+    };
+    let devices: String = devices.iter().enumerate().map(device).collect();
+    let config = config(&format!(
+        "<resources>{devices}</resources><fencing-topology>{levels}</fencing-topology>"
+    ));
+    config
+        .shared_targets(&["a", "b", "c"].map(str::to_owned))
+        .iter()
+        .map(ToString::to_string)
+        .collect()
+}
+
+#[test]
+fn the_same_target_is_recognized_however_it_is_written() {
+    for (devices, target) in [
+        (
+            &["ipmilan ip=10.0.1.2 for=a", "ipmilan ip=10.0.1.2 username=x for=b"][..],
+            "BMC 10.0.1.2",
+        ),
+        (&["ipmilan ip=10.0.1.2 for=a,b"], "BMC 10.0.1.2"),
+        (&["ipmilan ip=10.0.1.2 map=a:1;b:2"], "BMC 10.0.1.2"),
+        (
+            &["ilo4 ipaddr=BMC.example. ipport=623 for=a", "redfish ip=bmc.example:443 for=b"],
+            "BMC bmc.example",
+        ),
+        (&["redfish ip=[fd00:0::1] for=a", "systole_ipmi ip=fd00::1 for=b"], "BMC fd00::1"),
+        (
+            &["redfish ip=x systems_uri=/redfish/v1/Systems/1/ for=a", "redfish ip=x map=b:1"],
+            "BMC x",
+        ),
+        (&["redfish ip=x systems_uri=/Systems/1 for=a", "redfish ip=x for=b"], "BMC x"),
+        (&["ipmilan port_as_ip=1 map=a:x;b:x;c:y"], "BMC x"),
+        (&["apc ip=x map=a:1;b:1;c:2"], "plug 1 of x"),
+        (&["apc ip=x map=a:1,2;b:2,3"], "plug 2 of x"),
+        (&["apc ip=x plug=1 username=u for=a", "apc ipaddr=x port=1 delay=5 for=b"], "plug 1 of x"),
+        (&["xvm port=vm for=a", "xvm port=vm pcmk_delay_base=5 for=b"], "plug vm of fence_xvm"),
+        (&["mpath devices=/dev/x pcmk_host_argument=key map=a:1;b:1"], "plug 1 of fence_mpath"),
+    ] {
+        assert_eq!(
+            shared(devices, ""),
+            [format!("nodes a and b have the same {target}")],
+            "{devices:?}"
+        );
+    }
+}
+
+#[test]
+fn different_targets_and_aliases_are_accepted() {
+    for devices in [
+        &["ipmilan ip=x for=a", "ipmilan ip=y for=b", "redfish ip=x for=A"][..],
+        &["ipmilan ip=x ipport=6230 for=a", "ipmilan ip=x ipport=6231 for=b"],
+        &["ipmilan ip=x target=0x82 for=a", "ipmilan ip=x for=b"],
+        &["ipmilan ip=x for=a,a.example,a-private", "redfish ip=x for=a.example"],
+        &["ipmilan ip=lrm:// for=a", "ipmilan ip=lrm:// for=b"],
+        &["ipmilan pcmk_host_argument=ip map=a:x;b:y"],
+        &["redfish ip=x map=a:1;b:2", "redfish ip=x systems_uri=/Systems/3 for=c"],
+        &["apc ip=x map=a:1;b:2", "apc ip=y map=a:2;b:1"],
+        &["apc ip=x switch=1 plug=1 for=a", "apc ip=x switch=2 plug=1 for=b"],
+        &["vmware_rest ip=x for=a,b,c"],
+        &["openstack username=one plug=vm for=a", "openstack username=two plug=vm for=b"],
+        &["scsi devices=/dev/x plug=x for=a,b", "kdump port=7410 for=a,b"],
+    ] {
+        assert_eq!(shared(devices, ""), [""; 0], "{devices:?}");
+    }
+}
+
+#[test]
+fn levels_and_host_checks_also_say_which_nodes_a_device_is_for() {
+    let levels = "<fencing-level id='l' target-pattern='^[ab]$' index='1' devices='d0'/>";
+    assert_eq!(shared(&["ipmilan ip=x"], levels), ["nodes a and b have the same BMC x"]);
+    assert_eq!(shared(&["ipmilan ip=x for=a"], levels), [""; 0], "its host list excludes b");
+    assert_eq!(shared(&["ipmilan ip=x pcmk_host_check=none"], "").len(), 2);
+    assert_eq!(
+        shared(&["ipmilan ip=x for=a", "ipmilan ip=x for=new"], "").len(),
+        1,
+        "it has yet to join"
+    );
+}
+
+#[test]
+fn a_configured_plug_is_not_overridden_under_its_other_name() {
+    let config = config(&format!("<resources>{}</resources>", device("d", "plug=3")));
+    let options = config.devices["d"].options("off", Some("a"), None);
+    assert_eq!(
+        Vec::from_iter(options.iter().map(|(name, _)| name)),
+        ["action", "plug", "nodename"]
+    );
+}
+
+fn uuid(node: &str) -> String {
+    format!("4c4c4544-0042-3510-8052-b4c04f4a313{node}")
+}
+
+/// Nodes `a`, `b` and `c` whose hosts have the UUIDs of `hosts`, with BMCs at `addresses`, and a PDU as the
+/// second level.
+fn cluster(hosts: [&str; 3], addresses: [&str; 3], more: &str) -> Bench {
+    let (mut devices, mut levels) = (device("pdu", "ip=pdu pcmk_host_list=a,b,c"), String::new());
+    let nodes = ["a", "b", "c"];
+    for (node, ip) in nodes.into_iter().zip(addresses) {
+        devices += &device_of(
+            "fence_ipmilan",
+            &format!("f-{node}"),
+            &format!("ip={ip} pcmk_host_list={node}"),
+        );
+        levels += &format!(
+            "<fencing-level id='{node}1' target='{node}' index='1' devices='f-{node}'/>\
+             <fencing-level id='{node}2' target='{node}' index='2' devices='pdu'/>"
+        );
+    }
+    let text = format!(
+        "{more}<resources>{devices}</resources><fencing-topology>{levels}</fencing-topology>"
+    );
+    let mut bench = Bench::new(&nodes, &config(&text));
+    for (fencer, host) in bench.fencers.iter_mut().zip(hosts) {
+        fencer.set_system_uuid(&uuid(host));
+        fencer.handle(at(0), Input::View(nodes.map(str::to_owned).into()));
+        fencer.handle(at(0), Input::VerifyEvery(Some(Duration::from_secs(100))));
+    }
+    bench
+}
+
+/// The states after some time with BMCs whose addresses begin with the name of their host.
+fn verify(bench: &mut Bench, tells_uuid: bool) -> Vec<Ready> {
+    bench.run_until(bench.now + 400_000, |_, line| {
+        match line.strip_prefix("action=system-uuid ip=") {
+            Some(ip) if tells_uuid => Ok(uuid(&ip[..1])),
+            Some(_) => Err("no answer".to_owned()),
+            None => Ok(String::new()),
+        }
+    });
+    bench.fencers[0].readiness().iter().map(|readiness| readiness.state).collect()
+}
+
+const ABC: [&str; 3] = ["a", "b", "c"];
+
+#[test]
+fn nodes_with_the_same_bmc_are_not_ready_although_the_second_level_works() {
+    let mut bench = cluster(ABC, ["a", "b", "b"], "");
+    assert_eq!(verify(&mut bench, false), [Ready::Yes, Ready::No, Ready::No]);
+    assert!(bench.said.concat().contains("nodes b and c have the same BMC b"), "{:?}", bench.said);
+}
+
+#[test]
+fn a_bmc_with_another_system_uuid_is_not_ready() {
+    for (address, reason) in
+        [("b.example", "it is the BMC of node b"), ("f", "reports the system UUID")]
+    {
+        let mut bench = cluster(ABC, ["a", "b", address], "");
+        assert_eq!(verify(&mut bench, true), [Ready::Yes, Ready::Yes, Ready::No]);
+        assert!(bench.said.concat().contains(reason), "{:?}", bench.said);
+        assert_eq!(verify(&mut bench, false)[2], Ready::No, "silence does not clear it");
+    }
+}
+
+#[test]
+fn uuids_are_only_compared_if_both_are_known() {
+    let wrong = ["a", "b", "f"];
+    assert_eq!(verify(&mut cluster(ABC, wrong, ""), false), [Ready::Yes; 3]);
+    for hosts in [["a", "b", "unknown"], ["e", "e", "e"]] {
+        assert_eq!(verify(&mut cluster(hosts, wrong, ""), true), [Ready::Yes; 3], "{hosts:?}");
+    }
+    for (value, state) in
+        [(uuid("f"), Ready::Yes), ("none".to_owned(), Ready::Yes), (uuid("e"), Ready::No)]
+    {
+        let nodes = format!(
+            "<nodes><node id='3' uname='c'><instance_attributes id='i'>\
+             <nvpair id='u' name='fence-uuid' value='{value}'/></instance_attributes></node></nodes>"
+        );
+        assert_eq!(verify(&mut cluster(ABC, wrong, &nodes), true)[2], state, "{value}");
+    }
+}
