@@ -10,8 +10,8 @@ use anyhow::{Context, bail, ensure};
 use cib_model::Model;
 use cib_xml::Doc;
 use cli_tools::dates::Date;
-use crm_api::Request;
-use crm_fencer::Ready;
+use crm_api::{Request, Response};
+use crm_fencer::{Ready, Record};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
@@ -268,6 +268,16 @@ impl Drill<'_> {
             };
             if returned && is_online(&look(self.cluster)?) {
                 return Ok(Passed { fenced, back: since.elapsed() });
+            }
+            if let Response::Fencing(history) = self.cluster.ask(Request::FencingHistory)? {
+                let last = history
+                    .iter()
+                    .rev()
+                    .map(|(record, _)| record)
+                    .find(|record| record.target == node);
+                if let Some(text) = last.and_then(Record::left_off) {
+                    bail!("{}", text.trim_end_matches('.'));
+                }
             }
             ensure!(
                 since.elapsed() < self.patience,

@@ -3,9 +3,11 @@
 use anyhow::bail;
 use cib_xml::Doc;
 use crm_api::{Request, Response};
-use crm_fencer::State;
+use crm_fencer::{Record, State};
+use crm_scheduler::overview::Overview;
 use serde::Serialize;
 
+use crate::absence::Away;
 use crate::{Cluster, change};
 
 /// A fence that has ended or is under way.
@@ -55,6 +57,17 @@ pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
         }
     });
     Ok(entries.collect())
+}
+
+/// A node that could not be powered on after its fence, unless it has been back since.
+pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Away]) -> Option<String> {
+    let is_online = view.nodes.iter().any(|node| node.online && *node.name == *failure.target);
+    let at_ms = failure.at_s.saturating_mul(1000);
+    // A node that is fenced while it is a member counts as absent a moment later.
+    let has_left_again = |away: &Away| {
+        away.story.node == failure.target && away.story.since_ms > at_ms.saturating_add(10_000)
+    };
+    failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))
 }
 
 /// What the cluster does once a node is known to be down.

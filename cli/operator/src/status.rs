@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
 use crate::absence::{self, Away};
+use crate::fencing::left_off;
 use crate::{Cluster, model_of, settings, time};
 
 pub use attention::failed_links;
@@ -154,9 +155,14 @@ impl Fencing {
 pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let info = cluster.info()?;
     let cib = cluster.cib()?;
-    let Response::Fencing(fencing) = cluster.ask(Request::FencingHistory)? else {
+    let Response::Fencing(mut fencing) = cluster.ask(Request::FencingHistory)? else {
         bail!("an unexpected answer");
     };
+    let powerless = last_of_each(&fencing).into_iter();
+    let powerless: Vec<Record> =
+        powerless.filter(|record| record.is_failed_power_on()).cloned().collect();
+    // They are neither fences nor unfencing.
+    fencing.retain(|(record, _)| !record.is_failed_power_on());
     let unsupported = cib_model::unsupported(cib.root());
     let idle = settings::without_effect(&cib).len().saturating_sub(unsupported.len());
     let attempts_max = cib_model::cluster_options(cib.root(), Date::now().time())
@@ -185,6 +191,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         // What its members know of each other is nowhere else.
         shown.attention = problems(&view);
     }
+    shown.attention.extend(powerless.iter().filter_map(|record| left_off(record, &view, &away)));
     shown.attention.extend(blocked);
     shown.attention.extend(waiting);
     shown.attention.extend(unreadable(&view, Date::now().time()));

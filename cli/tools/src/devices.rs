@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use cib_model::FenceAgent;
 use crm_fencer::{
     AGENT_FOLDERS, BUILT_IN, Configuration, Device, HostCheck, complaint, is_agent_name,
+    lacks_sbd_disks,
 };
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
@@ -184,6 +185,11 @@ fn device(id: &str) -> Result<Device, ToolError> {
         .ok_or_else(|| ToolError::new(exit::NOSUCH, format!("fence device '{id}' does not exist")))
 }
 
+/// The agent that asks a device. The built-in one for SBD finds the node's disks by itself.
+fn agent_for<'a>(device: &'a Device, options: &Options) -> &'a str {
+    if lacks_sbd_disks(&device.agent, options) { "fence_systole_sbd" } else { &device.agent }
+}
+
 /// Whether a device answers within this time.
 ///
 /// # Errors
@@ -191,7 +197,7 @@ fn device(id: &str) -> Result<Device, ToolError> {
 pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
     let options = device.options("monitor", None, None);
     let options = secrets::fill_in(&device.id, options).map_err(|error| error.text)?;
-    let mut command = command(&device.agent).map_err(|error| error.text)?;
+    let mut command = command(agent_for(device, &options)).map_err(|error| error.text)?;
     let (status, said) = judge(&mut command, &options, patience)?;
     match status.success() {
         true => Ok(()),
@@ -233,8 +239,8 @@ pub(crate) fn judge(
 
 /// The output of a device.
 fn asked(device: &Device, action: &str) -> Result<String, ToolError> {
-    let done =
-        call(&device.agent, &secrets::fill_in(&device.id, device.options(action, None, None))?)?;
+    let options = secrets::fill_in(&device.id, device.options(action, None, None))?;
+    let done = call(agent_for(device, &options), &options)?;
     if done.status.success() {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }

@@ -48,6 +48,7 @@ mod devices;
 mod dlm_stonith;
 pub mod error;
 pub mod exit;
+pub mod fence_targets;
 mod html;
 pub mod input;
 mod iso8601;

@@ -53,7 +53,16 @@ fn carry_out(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<(
     if !args.yes && !is_confirmed(session, node)? {
         bail!("nothing was changed");
     }
-    let (json, patience) = (session.json, Duration::from_secs(args.wait));
+    confirmed(session, node, Duration::from_secs(args.wait))
+}
+
+/// Carries out a drill to which the user has agreed.
+pub(crate) fn confirmed(
+    session: &mut Session,
+    node: &str,
+    patience: Duration,
+) -> anyhow::Result<()> {
+    let json = session.json;
     let consent = session.consent(Duration::ZERO);
     let passed = drill::carry_out(session, node, patience, consent, |said| match said {
         Said::Step(text) => tell!(json, "{text}"),

@@ -15,6 +15,7 @@ use cli_operator::agents::named;
 use cli_operator::resource::find;
 use cli_operator::{change, edit};
 use cli_tools::dates::Date;
+use cli_tools::fence_targets::newly_shared;
 use cli_tools::input::read_file;
 use crm_fencer::Configuration;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
@@ -129,6 +130,13 @@ fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
     Ok(Operation::Transaction(devices.iter().map(one).collect::<anyhow::Result<_>>()?))
 }
 
+/// Refuses devices that would give two nodes the same BMC or plug.
+pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Result<()> {
+    let shared = newly_shared(before, &change::after(before, &creation(devices)?)?);
+    ensure!(shared.is_empty(), "{}", shared.join("\n"));
+    Ok(())
+}
+
 /// Creates the devices, or sets the parameters of those that are there. It does so at once: as long as one is missing, there is no need for a warning.
 pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
     let (before, operation) = (session.cib()?, creation(devices)?);
@@ -170,6 +178,11 @@ pub(super) fn ask(
             given.extend(words::split(&more)?);
         }
         let device = Device { nodes: vec![node.to_owned()], agent, parameters: given };
+        if let Err(error) = ensure_distinct(&session.cib()?, slice::from_ref(&device)) {
+            complain!("{error:#}. Please correct that.");
+            answers.remove("ip");
+            continue;
+        }
         match device.try_out(session) {
             Ok(()) => complain!("It answers."),
             // A node never fences itself, and often cannot reach its own BMC.

@@ -26,8 +26,9 @@ use super::fences::{self, Device, Source};
 use super::host::{self, Host};
 use super::invitation::{Guests, Invitation};
 use super::{join, local, node};
+use crate::apply::agrees;
 use crate::session::Session;
-use crate::{note, print_done};
+use crate::{drill, note, print_done};
 
 /// How long the daemon may take to start, and the cluster to be at work once all nodes are there.
 const START_TIME: Duration = Duration::from_secs(120);
@@ -97,10 +98,11 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
     make_devices(&mut session, &devices, own)?;
     test_devices(&mut session)?;
-    conclude(&mut session, &verb.name)
+    conclude(&mut session, &verb.name, own)?;
+    offer_drills(&mut session, own)
 }
 
-/// Refuses devices for unknown nodes, and those that would get the same name.
+/// Refuses devices for unknown nodes, and those that would get the same name or switch the same host.
 fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
     let known = |name: &String| config.nodes.iter().any(|node| host::name(node) == name);
     if let Some(name) = devices.iter().flat_map(|device| &device.nodes).find(|name| !known(name)) {
@@ -114,7 +116,15 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
             device.id()
         );
     }
-    Ok(())
+    let mut cib = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
+    let configuration = cib.root().child("configuration").context("it was just created")?.id();
+    let nodes = cib.append_element(configuration, "nodes");
+    for known in &config.nodes {
+        let node = cib.append_element(nodes, "node");
+        cib.set_attr(node, "id", &known.id.to_string());
+        cib.set_attr(node, "uname", host::name(known));
+    }
+    fences::ensure_distinct(&cib, devices)
 }
 
 fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Result<()> {
@@ -410,7 +420,7 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
 }
 
 /// Says that the cluster is healthy, or what is missing.
-fn conclude(session: &mut Session, cluster: &str) -> anyhow::Result<()> {
+fn conclude(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
     let (status, nodes) = (status::of(session)?, session.info()?.nodes);
     let mut missing = status.attention;
     if session.readiness()?.is_empty() && nodes.len() > 1 {
@@ -426,13 +436,39 @@ fn conclude(session: &mut Session, cluster: &str) -> anyhow::Result<()> {
         missing.join("\n  ")
     );
     let names: Vec<&str> = nodes.iter().map(|(_, name, _)| name.as_str()).collect();
+    let drill = names.iter().find(|name| **name != own).map_or_else(String::new, |other| {
+        format!(
+            "Only a drill proves that a device switches the right host. It restarts the node; do it for each one, \
+             from another one:\n  systole stonith drill {other}\n"
+        )
+    });
     let text = format!(
         "\nCluster {cluster} is ready: {} nodes are online, and each can be fenced by the others.\n\
-         Next, create a resource, such as an address:\n  systole resource create vip ocf:systole:vip \
+         {drill}Next, create a resource, such as an address:\n  systole resource create vip ocf:systole:vip \
          ip=192.0.2.10",
         names.len()
     );
     print_done(session.json, "ready", &names, &text);
+    Ok(())
+}
+
+/// Offers to fence the other nodes that have not passed a drill.
+fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
+    if session.json || !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let last = cli_operator::drill::last(&session.cib()?, cli_operator::drill::EVERY_DAYS);
+    let due = last.into_iter().filter(|last| last.overdue && last.node != own);
+    let due: Vec<String> = due.map(|last| last.node).collect();
+    if due.is_empty()
+        || !agrees(&format!("\nDrill now? This restarts {}, one at a time.", due.join(", ")))?
+    {
+        return Ok(());
+    }
+    for node in &due {
+        drill::confirmed(session, node, cli_operator::drill::PATIENCE)?;
+    }
+    outln!("For this node, run on another one:\n  systole stonith drill {own}");
     Ok(())
 }
 
@@ -458,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn two_devices_cannot_have_the_same_name() {
+    fn two_devices_cannot_have_the_same_name_or_target() {
         let nodes =
             ["a=192.0.2.1", "b=192.0.2.2", "a-b=192.0.2.3"].map(|node| node.parse().unwrap());
         let config = parse_named("test", &conf::new_file("x", &nodes).unwrap()).unwrap();
@@ -470,5 +506,7 @@ mod tests {
         assert!(check(&["a fence_x", "a fence_y"]).unwrap_err().contains("called fence-a;"));
         assert!(check(&["a,b fence_x", "a-b fence_x"]).unwrap_err().contains("called fence-a-b;"));
         assert!(check(&["c fence_x"]).unwrap_err().contains("node c"));
+        let twice = check(&["a fence_ipmilan ip=192.0.2.9", "b fence_redfish ip=192.0.2.9"]);
+        assert!(twice.unwrap_err().starts_with("nodes a and b have the same BMC 192.0.2.9"));
     }
 }
