@@ -39,7 +39,7 @@ const OTHERS: [&str; 14] = [
     "location l1 «a¦g¦shop¦/^a/¦{ a c }» «resource-discovery=never ¦»%SCORE %NODE",
     "location l2 «a¦both» rule «%SCORE ¦rack: ¦$role=Master %SCORE »%RULE« and %RULE¦ or %RULE¦»",
     "location home «a¦c» %SCORE %NODE",
-    "colocation c1 %SCORE «a both:Master¦a g¦a c g¦( a c ) both:Promoted»« node-attribute=rack¦»",
+    "colocation c1 %SCORE «a both:Master¦a g node-attribute=rack¦a c g¦( a c ) both:Promoted»",
     "order o1 «Mandatory: ¦optional: ¦inf: ¦0: ¦»«both:promote a:start¦a g¦a c sequential=false¦[ a c ] g¦a c:stop g:stop»« symmetrical=false¦»",
     "rsc_ticket t1 site: «a¦both:Master¦a c»« loss-policy=fence¦»",
     "tag front«:¦» a «c¦g»",

@@ -328,7 +328,10 @@ impl Found {
         match self.find(id) {
             None => Ok(()),
             Some(known) if self.is_new(known.id()) => bail!("'{id}' is described twice"),
-            Some(known) => bail!("the cluster already has the {} '{id}'", known.name()),
+            Some(known) => bail!(
+                "the cluster already has the {} '{id}'; change or delete that, or use another id",
+                known.name()
+            ),
         }
     }
 
@@ -341,9 +344,18 @@ impl Found {
         Ok(())
     }
 
+    fn first_id(&self, stem: &str, is_free: impl Fn(&str) -> bool) -> String {
+        let stem = xml_id(stem);
+        // Counting on would be quadratic if thousands of elements have the same stem.
+        let numbers = (2..20).chain(self.doc.arena_len()..);
+        let mut ids = std::iter::once(stem.clone()).chain(numbers.map(|n| format!("{stem}-{n}")));
+        // There is always another number.
+        ids.find(|id| is_free(id)).unwrap_or_default()
+    }
+
     /// An id that nothing has.
     pub(super) fn free_id(&self, stem: &str) -> String {
-        first_id(stem, |id| self.find(id).is_none())
+        self.first_id(stem, |id| self.find(id).is_none())
     }
 
     /// The id that is given for an element of `parent`, or a new one. In a section that may be the id which an
@@ -353,7 +365,7 @@ impl Found {
             !self.is_new(known.id()) && known.parent().map(Node::id) == Some(parent)
         };
         match (given, self.doc.node(parent).attr("id")) {
-            ("", None) => first_id(stem, |id| self.find(id).is_none_or(is_earlier)),
+            ("", None) => self.first_id(stem, |id| self.find(id).is_none_or(is_earlier)),
             ("", Some(owner)) => self.free_id(&format!("{owner}-{stem}")),
             (given, _) => given.to_owned(),
         }
@@ -411,13 +423,6 @@ impl Found {
         self.check_nodes();
         self.with_properties()
     }
-}
-
-fn first_id(stem: &str, is_free: impl Fn(&str) -> bool) -> String {
-    let stem = xml_id(stem);
-    let mut ids = std::iter::once(stem.clone()).chain((2..).map(|n| format!("{stem}-{n}")));
-    // There is always another number.
-    ids.find(|id| is_free(id)).unwrap_or_default()
 }
 
 /// The resources directly within an element.

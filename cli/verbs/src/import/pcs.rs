@@ -93,7 +93,11 @@ fn command(
         ("stonith", "level") if words.accept("add") => level(found, words),
         ("constraint", kind) => constraints::read(found, words, flags, kind),
         ("property", "set") => {
-            found.properties.extend(required_pairs(words)?);
+            let pairs = required_pairs(words)?;
+            // Such a value would be taken for an empty one, which removes the property.
+            let is_ambiguous = |pair: &String| pair.ends_with('=') && pair.matches('=').count() > 1;
+            ensure!(!pairs.iter().any(is_ambiguous), "a value that ends with '=' is not supported");
+            found.properties.extend(pairs);
             Ok(())
         }
         ("property", "unset") => {

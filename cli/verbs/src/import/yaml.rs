@@ -136,7 +136,9 @@ impl Part {
         match &self.value {
             _ if !self.is_used.get() => all.push((self.line, keys.clone())),
             Value::Map(entries) => {
-                for (key, part) in entries.iter().filter(|(key, _)| !key.starts_with("x-")) {
+                let is_extension =
+                    |key: &str, part: &Part| key.starts_with("x-") && !part.is_used.get();
+                for (key, part) in entries.iter().filter(|(key, part)| !is_extension(key, part)) {
                     keys.push(key);
                     part.collect_unused(keys, all);
                     keys.pop();

@@ -320,11 +320,17 @@ impl Service {
                     "" | "tcp" => String::new(),
                     other => format!("/{other}"),
                 };
-                let parts = [value("host_ip"), value("published"), value("target")];
-                parts.join(":").trim_start_matches(':').to_owned() + &protocol
+                let address = match value("host_ip").trim_matches(['[', ']']) {
+                    "" => String::new(),
+                    address if address.contains(':') => format!("[{address}]:"),
+                    address => format!("{address}:"),
+                };
+                format!("{address}{}:{}{protocol}", value("published"), value("target"))
             }
         };
-        let text = text.trim_end_matches("/tcp").trim_start_matches(':');
+        let text = text.trim_end_matches("/tcp");
+        // Two colons begin an IPv6 address.
+        let text = text.strip_prefix(':').filter(|rest| !rest.starts_with(':')).unwrap_or(text);
         let is_number = |word: &str| word.parse::<u16>().is_ok();
         let is_range =
             |word: &str| word.split_once('-').is_some_and(|(a, b)| is_number(a) && is_number(b));

@@ -270,3 +270,12 @@ fn too_many_containers_are_refused() {
         assert!(error.to_string().contains("more than 1000 containers"), "{error}");
     }
 }
+
+#[test]
+fn a_port_keeps_its_address() {
+    let text = "services: {x-a: {image: x, other: 1, ports: [{host_ip: '::1', published: 81, target: 80}, \
+                {host_ip: 192.0.2.1, target: 82}, {target: 83}]}}";
+    let imported = Imported::alone(read, text);
+    imported.has(&["--publish=[::1]:81:80 --publish=192.0.2.1::82", "port='83'"]);
+    assert_eq!(imported.notes, ["other is left out of x-a (line 1)"]);
+}

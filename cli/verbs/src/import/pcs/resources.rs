@@ -7,7 +7,7 @@ use cli_tools::agents::Agent;
 
 use super::flags::Flags;
 use crate::import::agents::{Agents, Operations};
-use crate::import::found::{Found, Parts, members, role};
+use crate::import::found::{Found, Parts, REFERENCES, members, role};
 use crate::import::words::{Words, is_pair, name_of, shown, value_of};
 
 /// The words that make a new resource a clone. Those with `master` or dashes are from pcs 0.9.
@@ -405,8 +405,30 @@ pub(super) fn clone_existing(
     while words.accept("meta") {
         extend(&mut meta, words)?;
     }
-    let inner = found.resource(inner)?.id();
-    clone(found, inner, Cloning { kind, id, meta }).map(drop)
+    let element = found.resource(inner)?.id();
+    let clone = clone(found, element, Cloning { kind, id, meta })?;
+    let id = found.doc.node(clone).attr("id").unwrap_or_default().to_owned();
+    redirect(found, inner, &id);
+    Ok(())
+}
+
+/// pcs makes the constraints of a resource refer to its new clone, except for tickets and sets.
+fn redirect(found: &mut Found, inner: &str, clone: &str) {
+    let all = found.constraints_on(inner).filter(|constraint| constraint.name() != "rsc_ticket");
+    let places = all.flat_map(|constraint| REFERENCES.map(|name| (constraint, name)));
+    let places = places.filter(|(constraint, name)| constraint.attr(name) == Some(inner));
+    let places: Vec<(NodeId, &str)> =
+        places.map(|(constraint, name)| (constraint.id(), name)).collect();
+    for (constraint, name) in places {
+        found.doc.set_attr(constraint, name, clone);
+        found.mark_changed(constraint);
+        if !found.is_new(constraint) {
+            let id = found.doc.node(constraint).attr("id").unwrap_or_default().to_owned();
+            found.note(&format!(
+                "the constraint {id} now refers to {clone} instead of {inner}, as in pcs"
+            ));
+        }
+    }
 }
 
 fn clone(found: &mut Found, inner: NodeId, cloning: Cloning<'_>) -> anyhow::Result<NodeId> {

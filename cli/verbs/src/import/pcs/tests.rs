@@ -197,7 +197,8 @@ fn a_command_is_left_out_as_a_whole() {
         "\npcs acl role create x\nrm x\npcs resource create v ocf:x:y ip=$VIP\n\
          pcs resource create w ocf:x:y --group g --before missing\n\
          pcs constraint colocation add a with b colour=red\n\
-         pcs resource bundle create b container podman image=i replicas=1000000\n",
+         pcs resource bundle create b container podman image=i replicas=1000000\n\
+         pcs property set a=b=\n",
     )
     .warns(&[
         (2, "'pcs acl role create …' is left out"),
@@ -206,6 +207,14 @@ fn a_command_is_left_out_as_a_whole() {
         (5, "'missing' does not exist"),
         (6, "colour"),
         (7, "at most 1000 replicas"),
+        (8, "ends with '='"),
     ])
     .has(&["<resources/><constraints/>"]);
+}
+
+#[test]
+fn constraints_move_to_the_new_clone_of_their_resource() {
+    in_cluster("pcs constraint order solo then shop\npcs constraint ticket add t solo\npcs resource clone solo")
+        .warns(&[(3, "the constraint home now refers to solo-clone")])
+        .has(&["id='home' rsc='solo-clone'", "first='solo-clone'", "ticket='t' rsc='solo'"]);
 }
