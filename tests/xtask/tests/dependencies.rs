@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 24] = [
+const PURE: [&str; 25] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -32,6 +32,7 @@ const PURE: [&str; 24] = [
     "membership-quorum",
     "membership-synchrony",
     "membership-totem",
+    "text-base",
 ];
 
 /// External crates that pure crates may use: data and computation only.

@@ -1,0 +1,18 @@
+//! The error of decoding.
+
+/// Why bytes are not accepted as text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {reason}")]
+pub struct DecodeError {
+    /// The line, from 1.
+    pub line: usize,
+    /// What is wrong, and what to do.
+    pub reason: String,
+}
+
+impl DecodeError {
+    /// A problem that follows the text `before`.
+    pub(crate) fn after(before: &str, reason: String) -> DecodeError {
+        DecodeError { line: before.matches('\n').count() + 1, reason }
+    }
+}
