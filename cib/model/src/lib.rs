@@ -19,6 +19,7 @@ mod attrs;
 mod bans;
 mod cache;
 mod constraint;
+mod duration;
 mod fence_agent;
 mod fencing;
 mod maintained;
@@ -47,6 +48,7 @@ pub use constraint::{
     Colocation, Constraint, Location, LocationTarget, Order, OrderKind, ResourceSet,
     TicketConstraint,
 };
+pub use duration::misread_duration;
 pub use fence_agent::FenceAgent;
 pub use fencing::{
     FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, fencing,
@@ -90,6 +92,9 @@ pub use text::{
 };
 pub use time::{Time, ctime_text, parse_duration_seconds, parse_interval_ms};
 pub use unsupported::unsupported;
+
+/// The longest exit reason of an agent that is kept, in bytes: all nodes store and log it.
+pub const EXIT_REASON_MAX: usize = 1024;
 
 /// The feature set (`crm_feature_set`) of plans, histories and CIBs, in Pacemaker's numbering: that of
 /// its release 3.0.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cib_xml::Node;
 
 use crate::attrs::{Attrs, Str};
+use crate::duration::{misread_duration, misread_plain_duration};
 use crate::rule::has_rules;
 use crate::score::{HealthScores, INFINITY, parse_score};
 use crate::text::{eq_ci, is_true, parse_bool, scan_int};
@@ -16,6 +17,10 @@ pub(crate) enum Check {
     Any,
     Bool,
     Duration,
+    /// A duration for which ISO 8601 is valid, and ignored.
+    PlainDuration,
+    /// Plain durations, each perhaps after the name of a node and a colon.
+    Delays,
     Integer,
     /// An integer that is not negative.
     Count,
@@ -77,9 +82,9 @@ impl OptionDef {
     /// Its type, in the words of agents' metadata.
     pub fn kind(&self) -> &'static str {
         match self.check {
-            Check::Any | Check::Date => "string",
+            Check::Any | Check::Date | Check::Delays => "string",
             Check::Bool => "boolean",
-            Check::Duration => "duration",
+            Check::Duration | Check::PlainDuration => "duration",
             Check::Integer | Check::Count | Check::PositiveInteger => "integer",
             Check::Percentage => "percentage",
             Check::OneOf(_) => "select",
@@ -97,7 +102,7 @@ impl OptionDef {
     /// The unit of a value without one.
     pub fn unit(&self) -> Option<&'static str> {
         match self.check {
-            Check::Duration => Some("seconds"),
+            Check::Duration | Check::PlainDuration => Some("seconds"),
             Check::Percentage => Some("percent"),
             _ => None,
         }
@@ -109,8 +114,26 @@ impl OptionDef {
         match self.check {
             _ if !self.check.accepts(value) => false,
             Check::Bool => parse_bool(value) == parse_bool(default),
-            Check::Duration => parse_interval_ms(Some(value)) == parse_interval_ms(Some(default)),
+            Check::Duration | Check::PlainDuration => {
+                parse_interval_ms(Some(value)) == parse_interval_ms(Some(default))
+            }
             _ => eq_ci(value, default),
+        }
+    }
+
+    /// How a valid value is read, if that is not what it says.
+    pub(crate) fn misreading(&self, value: &str) -> Option<String> {
+        match self.check {
+            _ if !self.check.accepts(value) => None,
+            Check::Duration => misread_duration(value),
+            Check::Delays if value.contains(':') => {
+                let mut delays = value.split([';', ' ']).filter_map(|entry| entry.split_once(':'));
+                delays.find_map(|(node, delay)| {
+                    Some(format!("for {node} {}", misread_plain_duration(delay)?))
+                })
+            }
+            Check::PlainDuration | Check::Delays => misread_plain_duration(value),
+            _ => None,
         }
     }
 
@@ -122,9 +145,9 @@ impl OptionDef {
             return None;
         }
         Some(match self.check {
-            Check::Any => return None,
+            Check::Any | Check::Delays => return None,
             Check::Bool => "true or false".to_owned(),
-            Check::Duration => "a duration, such as 30s".to_owned(),
+            Check::Duration | Check::PlainDuration => "a duration, such as 30s".to_owned(),
             Check::Integer => "a whole number or INFINITY".to_owned(),
             Check::Count => "a whole number that is not negative, or INFINITY".to_owned(),
             Check::PositiveInteger => "a whole number above 0, or INFINITY".to_owned(),
@@ -333,9 +356,9 @@ impl Check {
     fn accepts(self, value: &str) -> bool {
         let infinite = matches!(value, "INFINITY" | "+INFINITY" | "-INFINITY");
         match self {
-            Check::Any => true,
+            Check::Any | Check::Delays => true,
             Check::Bool => parse_bool(value).is_some(),
-            Check::Duration => is_interval(value),
+            Check::Duration | Check::PlainDuration => is_interval(value),
             Check::Integer => infinite || scan_int(value).is_some(),
             Check::Count => {
                 matches!(value, "INFINITY" | "+INFINITY") || scan_int(value).is_some_and(|n| n >= 0)

@@ -77,7 +77,7 @@ pub const META: &[OptionDef] = &[
     plain("remote-node").about(Part::Scheduler, "Name of the guest node inside this resource"),
     plain("remote-addr").about(Part::Scheduler, "Address of the guest node"),
     option("remote-port", "3121", Check::Integer).about(Part::Scheduler, "Port of the guest node"),
-    option("remote-connect-timeout", "60s", Check::Duration)
+    option("remote-connect-timeout", "60s", Check::PlainDuration)
         .about(Part::Scheduler, "How long connecting to the guest node may take"),
     option("remote-allow-migrate", "false", Check::Bool).about(
         Part::Scheduler,
@@ -129,7 +129,7 @@ pub const CLONE_META: &[OptionDef] = &[
 pub const OPERATION: &[OptionDef] = &[
     option("interval", "0", Check::Duration)
         .about(Part::Scheduler, "After what time the operation is repeated, 0 for not at all"),
-    option("timeout", "20s", Check::Duration)
+    option("timeout", "20s", Check::PlainDuration)
         .about(Part::Executor, "How long the operation may take before it is ended"),
     option("enabled", "true", Check::Bool)
         .about(Part::Scheduler, "Whether the operation is carried out"),
@@ -139,7 +139,7 @@ pub const OPERATION: &[OptionDef] = &[
     option("on-fail", "", ON_FAIL)
         .without_default()
         .about(Part::Scheduler, "What to do when the operation fails"),
-    option("start-delay", "0", Check::Duration)
+    option("start-delay", "0", Check::PlainDuration)
         .about(Part::Executor, "How long to wait before it is carried out for the first time")
         .advanced(),
     option("interval-origin", "", Check::Date)
@@ -163,7 +163,7 @@ macro_rules! device_action {
             option(concat!("pcmk_", $action, "_action"), $action, Check::Any)
                 .about(Part::Fencer, concat!("What the agent calls ", $what))
                 .advanced(),
-            option(concat!("pcmk_", $action, "_timeout"), "60s", Check::Duration)
+            option(concat!("pcmk_", $action, "_timeout"), "60s", Check::PlainDuration)
                 .about(Part::Fencer, concat!("How long ", $what, " may take"))
                 .advanced(),
             option(concat!("pcmk_", $action, "_retries"), "2", Check::Integer)
@@ -186,9 +186,9 @@ pub const FENCE_DEVICE: &[OptionDef] = &[
     option("pcmk_host_check", "", Check::OneOf(&["dynamic-list", "static-list", "status", "none"]))
         .without_default()
         .about(Part::Fencer, "How the cluster finds out which nodes the device can fence"),
-    option("pcmk_delay_max", "0s", Check::Duration)
+    option("pcmk_delay_max", "0s", Check::PlainDuration)
         .about(Part::Fencer, "Random delay before fencing: at most this"),
-    option("pcmk_delay_base", "0s", Check::Any)
+    option("pcmk_delay_base", "0s", Check::Delays)
         .about(Part::Fencer, "Fixed delay before fencing, also by node: node:delay pairs"),
     option("pcmk_action_limit", "1", Check::Integer)
         .about(Part::Fencer, "How many actions the device takes at a time, -1 for any number"),
@@ -432,6 +432,9 @@ fn find<'a>(table: &'a [OptionDef], name: &str) -> Option<&'a OptionDef> {
 /// Why a setting has no effect, and whether that is because of its value. What says the same as the
 /// default needs no effect.
 fn idle(def: &OptionDef, name: &str, value: &str, whose: &str) -> Option<(String, bool)> {
+    if let Some(how) = def.misreading(value).filter(|_| def.idle.is_none()) {
+        return Some((format!("{name}={value} in {whose} {how}"), false));
+    }
     if def.is_default(value) {
         return None;
     }

@@ -121,6 +121,9 @@ pub fn after(period: &str) -> anyhow::Result<Date> {
     if let Some(duration) = Duration::parse(period) {
         return Ok(now.plus(duration, 1));
     }
+    if let Some(how) = cib_model::misread_duration(period) {
+        return Err(refusal(exit::USAGE, format!("'{period}' {how}")));
+    }
     let seconds = i64::from(parse_interval_ms(Some(period)) / 1000);
     if seconds == 0 {
         let reason = format!("'{period}' is not a period; use 30m, 2h or PT30M");
