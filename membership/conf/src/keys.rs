@@ -76,6 +76,7 @@ impl Key {
     fn is_default(&self, value: &str) -> bool {
         let same = |default| match self.kind {
             Kind::Switch | Kind::Flag => switch(value) == switch(default),
+            Kind::Word(_) => value.eq_ignore_ascii_case(default),
             _ => value == default,
         };
         self.default.is_some_and(same)
@@ -176,9 +177,11 @@ impl Kind {
                 .ok_or_else(|| wrong("`yes`, `no`, `on` or `off`", "yes")),
             Kind::Text if value.is_empty() => Err(wrong("a value", "...")),
             Kind::Text => Ok(CmapValue::Text(value.to_owned())),
-            Kind::Word(words) if words.contains(&value) => Ok(CmapValue::Text(value.to_owned())),
             Kind::Word(words) => {
-                Err(wrong(&format!("one of {}", words.join(", ")), words.first().unwrap_or(&"")))
+                let found = words.iter().find(|word| word.eq_ignore_ascii_case(value));
+                found.map(|word| CmapValue::Text((*word).to_owned())).ok_or_else(|| {
+                    wrong(&format!("one of {}", words.join(", ")), words.first().unwrap_or(&""))
+                })
             }
         }
     }
@@ -192,9 +195,9 @@ fn number(value: &str, min: u32, max: u32) -> Option<u32> {
     value.parse().ok().filter(|n| (min..=max).contains(n))
 }
 
-/// `yes`, `on`, `1`, `true` and their opposites.
+/// `yes`, `on`, `1`, `true` and their opposites, in any case.
 pub(crate) fn switch(value: &str) -> Option<bool> {
-    match value {
+    match &*value.to_ascii_lowercase() {
         "yes" | "on" | "1" | "true" => Some(true),
         "no" | "off" | "0" | "false" => Some(false),
         _ => None,

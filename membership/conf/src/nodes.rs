@@ -10,6 +10,8 @@ use crate::values::Values;
 
 /// Links that a node may have.
 const LINKS: u8 = 8;
+/// Nodes that a ring may have.
+const NODES_MAX: usize = 256;
 
 /// A configured node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,11 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
         };
         check_unique(&node, &nodes, found);
         nodes.push(node);
+        if nodes.len() > NODES_MAX {
+            let problem = format!("more than {NODES_MAX} nodes");
+            found.error(section.line, "nodelist", problem, "remove some");
+            break;
+        }
     }
     if nodes.is_empty() && found.errors.is_empty() {
         found.error(
@@ -80,9 +87,6 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
             "no node is configured",
             "write a `nodelist { node { ring0_addr: ... nodeid: ... } }`",
         );
-    }
-    if nodes.len() > 256 {
-        found.error(nodes[256].line, "nodelist", "more than 256 nodes", "remove some");
     }
     nodes
 }

@@ -2,8 +2,14 @@
 
 use std::fmt;
 
+use text_base::{Lookalike, shortened, single_line};
+
 /// Deepest nesting of sections.
 const DEPTH_MAX: usize = 8;
+/// How many errors are listed, and how many warnings.
+const FINDINGS_MAX: usize = 100;
+/// The longest key or problem in a message, in bytes: they quote the file.
+const TEXT_MAX: usize = 500;
 
 /// A problem that does not prevent the start of the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +97,12 @@ impl<'a> Findings<'a> {
     }
 
     pub(crate) fn warn(&mut self, line: usize, key: &str, text: impl Into<String>) {
-        self.warnings.push(Warning { line, key: key.to_owned(), text: text.into() });
+        let text = match self.warnings.len() {
+            ..FINDINGS_MAX => shown(&text.into()),
+            FINDINGS_MAX => "further warnings are not listed".to_owned(),
+            _ => return,
+        };
+        self.warnings.push(Warning { line, key: shown(key), text });
     }
 
     pub(crate) fn error(
@@ -101,20 +112,33 @@ impl<'a> Findings<'a> {
         problem: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.errors.push(ConfError {
-            file: self.file.to_owned(),
-            line,
-            key: key.to_owned(),
-            problem: problem.into(),
-            remedy: remedy.into(),
-        });
+        let (problem, remedy) = match self.errors.len() {
+            ..FINDINGS_MAX => (shown(&problem.into()), remedy.into()),
+            FINDINGS_MAX => {
+                ("further errors are not listed".into(), "correct the others first".into())
+            }
+            _ => return,
+        };
+        let file = self.file.to_owned();
+        self.errors.push(ConfError { file, line, key: shown(key), problem, remedy });
+    }
+}
+
+fn shown(text: &str) -> String {
+    single_line(&shortened(text, TEXT_MAX)).into_owned()
+}
+
+/// A name that only looks like a known one would be ignored, and defaults would apply.
+fn check_name(name: &str, line: usize, found: &mut Findings<'_>) {
+    if let Some(odd) = Lookalike::in_name(name) {
+        found.error(line, name, format!("the name contains {odd}"), "remove it");
     }
 }
 
 /// Reads the text; the root section has no name.
 pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
     let mut stack = vec![Section::default()];
-    for (at, raw) in text.lines().enumerate() {
+    for (at, raw) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = at + 1;
         let content = raw.trim();
         if content.is_empty() || content.starts_with('#') {
@@ -126,6 +150,10 @@ pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
             close(&mut stack, line, found);
         } else if let Some((key, value)) = content.split_once(':') {
             let key = key.trim().to_owned();
+            check_name(&key, line, found);
+            if let Some(odd) = Lookalike::in_value(value.trim()) {
+                found.warn(line, &key, format!("the value contains {odd}, which is part of it"));
+            }
             let entry = Entry { key, value: value.trim().to_owned(), line };
             if let Some(top) = stack.last_mut() {
                 top.entries.push(entry);
@@ -151,7 +179,8 @@ fn open(stack: &mut Vec<Section>, name: &str, line: usize, found: &mut Findings<
     if name.is_empty() {
         found.error(line, "{", "a section without a name", "write `name {`");
     }
-    if stack.len() > DEPTH_MAX {
+    check_name(name, line, found);
+    if stack.len() == DEPTH_MAX + 1 {
         found.error(line, name, "sections are nested too deeply", "remove the inner ones");
     }
     stack.push(Section { name: name.to_owned(), line, ..Section::default() });
@@ -172,5 +201,51 @@ fn fold(stack: &mut Vec<Section>) {
         && let Some(parent) = stack.last_mut()
     {
         parent.sections.push(section);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: &str = "nodelist {\nnode {\nnodeid: 1\nring0_addr: 192.0.2.1\n}\n}\n";
+
+    fn parse(text: &str) -> Result<crate::Config, ConfErrors> {
+        crate::parse(&format!("{text}{NODES}"))
+    }
+
+    #[test]
+    fn a_byte_order_mark_does_not_hide_the_first_section() {
+        let config = parse("\u{feff}totem {\n\u{a0}cluster_name:\u{a0}shop\n}\n").unwrap();
+        assert_eq!((&*config.totem.cluster_name, config.warnings.len()), ("shop", 0));
+    }
+
+    #[test]
+    fn pasted_characters_are_named() {
+        let error = parse("totem\u{200b} {\n}\n").unwrap_err().to_string();
+        assert!(error.contains("the name contains an invisible character (U+200B)"), "{error}");
+        let config = parse("totem {\ncluster_name: “shop”\n}\n").unwrap();
+        assert!(config.warnings[0].text.contains("a typographic quote (U+201C)"));
+    }
+
+    #[test]
+    fn switches_and_words_are_read_in_any_case() {
+        let totem = |lines: &str| parse(&format!("totem {{\n{lines}\n}}\n")).unwrap().totem;
+        assert!(totem("secauth: On").encrypted && !totem("secauth: OFF").encrypted);
+        assert_eq!(totem("transport: UDPU").transport, crate::Transport::Udpu);
+    }
+
+    #[test]
+    fn the_messages_about_any_file_are_short() {
+        let node = "node {\nnodeid: 1\nring0_addr: a\n}\n";
+        for text in [
+            "a {\n".repeat(200_000),
+            format!("totem {{\ntoken: \x1b{}\n}}\n", "9".repeat(1 << 20)),
+            format!("nodelist {{\n{}}}\n", node.repeat(50_000)),
+        ] {
+            let errors = parse(&text).unwrap_err().to_string();
+            assert!(errors.len() < 20_000 && !errors.contains('\x1b'), "{}", errors.len());
+        }
+        assert_eq!(parse(&"a: b\n".repeat(1000)).unwrap().warnings.len(), FINDINGS_MAX + 1);
     }
 }
