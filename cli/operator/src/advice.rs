@@ -1,9 +1,12 @@
 //! Warnings about a configuration, given when it is changed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_model::{Block, Model, NodeType, ResourceDef, text::timeout_ms};
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
+use cli_tools::messages::added;
+use text_base::Lookalike;
 
 use crate::model_of;
 
@@ -14,13 +17,14 @@ pub fn of(cib: &Doc) -> Vec<String> {
     let (model, _) = model_of(cib.clone());
     found.extend(unfenceable(cib, &model));
     found.extend(hasty_starts(&model));
+    found.extend(pasted(cib));
     found
 }
 
 /// Warnings that apply to `after` but not to `before`.
 pub fn new(before: &Doc, after: &Doc) -> Vec<String> {
-    let old = of(before);
-    of(after).into_iter().filter(|text| !old.contains(text)).collect()
+    let found = of(after);
+    if found.is_empty() { found } else { added(&of(before), found) }
 }
 
 /// All resources that are not made of others.
@@ -85,22 +89,51 @@ pub(crate) fn uncovered(cib: &Doc, model: &Model) -> Vec<String> {
     names.filter(|name| !devices.is_empty() && !devices.iter().any(|d| means(d, name))).collect()
 }
 
+/// Names and values with characters that the user is unlikely to have meant.
+fn pasted(cib: &Doc) -> Vec<String> {
+    let warning = |pair: Node<'_>| {
+        let (name, value) = (pair.attr("name")?, pair.attr("value").unwrap_or_default());
+        let problem = match Lookalike::in_name(name).or_else(|| Lookalike::in_value(value)) {
+            Some(odd) => format!("contains {odd}; {}", odd.remedy()),
+            None if value.contains(char::REPLACEMENT_CHARACTER) => {
+                "contains U+FFFD in place of a character that XML cannot store, such as ESC"
+                    .to_owned()
+            }
+            None => return None,
+        };
+        let owner = pair.parent()?.parent()?;
+        let owner = owner.attr("uname").or(owner.attr("id")).unwrap_or(owner.name());
+        // The value is left out, as it may be a secret.
+        Some(format!("{name} of {owner} {problem}"))
+    };
+    let all = cib.root().child("configuration").into_iter().flat_map(Node::descendants);
+    all.filter(|element| element.name() == "nvpair").filter_map(warning).collect()
+}
+
+/// The longest recorded start of each resource, in milliseconds.
+fn longest_starts(model: &Model) -> BTreeMap<&str, i64> {
+    let mut longest = BTreeMap::new();
+    for history in model.node_states.iter().flat_map(|state| state.history.iter().flatten()) {
+        let starts = history.ops.iter().filter(|op| op.operation() == Some("start"));
+        let taken = starts.filter_map(|op| cib_model::scan_int(op.exec_time()?)).max();
+        if let (Some(id), Some(taken)) = (history.id(), taken) {
+            let known = longest.entry(cib_model::base_name(id)).or_insert(taken);
+            *known = taken.max(*known);
+        }
+    }
+    longest
+}
+
 /// Start timeouts that are shorter than a start has already taken.
 fn hasty_starts(model: &Model) -> Vec<String> {
     let default = value(&model.op_defaults.0, "timeout");
+    let longest = longest_starts(model);
     let mut found = Vec::new();
     for def in primitives(model) {
         let start = def.ops.iter().find(|op| &*op.name == "start");
         let own = start.and_then(|op| op.timeout.as_deref().or(value(&op.meta.0, "timeout")));
         let timeout = i64::from(timeout_ms(own.or(default)));
-        let histories = model.node_states.iter().flat_map(|s| s.history.iter().flatten());
-        let taken = histories
-            .filter(|h| h.id().map(cib_model::base_name) == Some(&*def.id))
-            .flat_map(|h| h.ops.iter())
-            .filter(|op| op.operation() == Some("start"))
-            .filter_map(|op| cib_model::scan_int(op.exec_time()?))
-            .max();
-        if let Some(taken) = taken.filter(|taken| *taken > timeout) {
+        if let Some(taken) = longest.get(&*def.id).filter(|taken| **taken > timeout) {
             found.push(format!(
                 "the start timeout of {} is {} s, but a start has taken {} s; raise it with \
                  'op start timeout=…'",

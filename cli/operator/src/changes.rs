@@ -1,5 +1,7 @@
 //! Configuration changes in readable form.
 
+use std::collections::BTreeMap;
+
 use cib_model::{HIDDEN, is_secret_name};
 use cib_xml::{Doc, Node};
 
@@ -11,18 +13,19 @@ pub fn words(patch: &Doc) -> Vec<String> {
 /// As [`words`], with the content of what came and went, and with former values: `reverse` is the
 /// patchset that leads back.
 pub fn details(patch: &Doc, reverse: &Doc) -> Vec<String> {
+    let (former, removed) = (former(reverse), removed(reverse));
     let mut lines = Vec::new();
     for change in patch.root().children_named("change") {
         let path = change.attr("path").unwrap_or_default();
         match change.attr("operation") {
-            Some("modify") => lines.extend(modified(change, former(reverse, path))),
+            Some("modify") => lines.extend(modified(change, former.get(path).copied())),
             Some("create") => {
                 lines.extend(line(change));
                 change.children().for_each(|element| content(element, 1, &mut lines));
             }
             Some("delete") => {
                 lines.extend(line(change));
-                if let Some(element) = removed(reverse, path) {
+                if let Some(&element) = removed.get(path) {
                     content(element, 1, &mut lines);
                 }
             }
@@ -32,24 +35,28 @@ pub fn details(patch: &Doc, reverse: &Doc) -> Vec<String> {
     lines
 }
 
-/// The element at `path` as the patchset leaves it, if it changes its attributes.
-fn former<'a>(reverse: &'a Doc, path: &str) -> Option<Node<'a>> {
-    let mut changes = reverse.root().children_named("change");
-    let change =
-        changes.find(|c| c.attr("path") == Some(path) && c.attr("operation") == Some("modify"))?;
-    change.child("change-result")?.children().next()
+/// The changes of one kind in a patchset, last first: in a map, the first one of a path counts.
+fn changes_of<'a>(patch: &'a Doc, operation: &str) -> impl Iterator<Item = Node<'a>> + use<'a> {
+    let all = patch.root().children_named("change");
+    let all: Vec<Node<'a>> = all.filter(|c| c.attr("operation") == Some(operation)).collect();
+    all.into_iter().rev()
 }
 
-/// What the patchset creates at `path`.
-fn removed<'a>(reverse: &'a Doc, path: &str) -> Option<Node<'a>> {
-    let creates = |c: &Node<'_>| c.attr("operation") == Some("create");
-    let changes = reverse.root().children_named("change").filter(creates);
-    changes.into_iter().find_map(|change| {
+/// The elements whose attributes the patchset changes, as it leaves them, by path.
+fn former(reverse: &Doc) -> BTreeMap<&str, Node<'_>> {
+    changes_of(reverse, "modify")
+        .filter_map(|c| Some((c.attr("path")?, c.child("change-result")?.children().next()?)))
+        .collect()
+}
+
+/// What the patchset creates, by path.
+fn removed(reverse: &Doc) -> BTreeMap<String, Node<'_>> {
+    let created = changes_of(reverse, "create").filter_map(|change| {
         let element = change.children().next()?;
         let id = element.attr("id").map(|id| format!("[@id='{id}']")).unwrap_or_default();
-        let at = format!("{}/{}{id}", change.attr("path")?, element.name());
-        (at == path).then_some(element)
-    })
+        Some((format!("{}/{}{id}", change.attr("path")?, element.name()), element))
+    });
+    created.collect()
 }
 
 fn short(path: &str) -> &str {

@@ -12,6 +12,9 @@ use crate::change::after;
 
 pub use cli_tools::checks::KINDS;
 
+/// How many of the existing names an error lists.
+const NAMES_MAX: usize = 30;
+
 /// An error for something that does not exist, with the exit status that says so.
 pub fn no_such(reason: impl Into<String>) -> anyhow::Error {
     refusal(exit::NOSUCH, reason)
@@ -23,6 +26,10 @@ pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
     let remedy = match known {
         _ if !hint.is_empty() => hint,
         [] => "; there is none yet".to_owned(),
+        known if known.len() > NAMES_MAX => {
+            let more = known.len() - NAMES_MAX;
+            format!("; there are {} and {more} more", known[..NAMES_MAX].join(", "))
+        }
         known => format!("; there are {}", known.join(", ")),
     };
     no_such(format!("{what} '{name}' does not exist{remedy}"))

@@ -112,9 +112,19 @@ pub(crate) fn lines(section: &str, element: Node<'_>) -> Option<Vec<Vec<String>>
     let kind = shape::of(section, element.name())?;
     let (own, members) = without_others(element);
     let lines = show::lines(&kind.shape, own.root(), &members);
-    let read = read(&lines.concat()).ok()?;
+    let words = lines.concat();
+    // Only XML has escapes for these. Raw, they would act on a terminal, and a CR would be lost.
+    if words.iter().any(|word| word.contains(is_unprintable)) {
+        return None;
+    }
+    let read = read(&words).ok()?;
     let again = with_ids(read.element.root(), Some(own.root()), &mut BTreeSet::new());
     (read.members == members && ids::same(again.root(), own.root())).then_some(lines)
+}
+
+/// Whether this is a control character other than a line break or a tab.
+pub(crate) fn is_unprintable(c: char) -> bool {
+    c.is_control() && !matches!(c, '\n' | '\t')
 }
 
 /// An element without what has entries of its own or belongs to the cluster itself: the resources in

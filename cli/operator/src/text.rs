@@ -4,20 +4,23 @@
 //! a blank continue it. Words are quoted as for a shell. What entries cannot express is written as XML,
 //! so nothing is lost; options that the cluster maintains are left out.
 
+mod unmatched;
 mod words;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use anyhow::{Context, bail, ensure};
 use cib_store::unconfirmed;
 use cib_xml::{Doc, Kind, Node, NodeId, Style};
 use cli_tools::agent_state::marks;
+use cli_tools::exit;
 use serde::Serialize;
 
 use crate::change::{OWN_OPTIONS, with_file};
-use crate::edit::KINDS;
+use crate::edit::{KINDS, refusal};
 use crate::entry::{self, ids_in, with_ids, without_others};
 
+use unmatched::Unmatched;
 pub use words::for_shell;
 
 /// The sections, in the order in which they are shown.
@@ -75,12 +78,24 @@ impl Shown {
         match &self.lines {
             Some(lines) => lines.concat(),
             None => {
-                let xml = cib.node(self.element).to_xml(Style::Pretty);
+                let xml = printable_xml(cib.node(self.element), Style::Pretty);
                 let xml = xml.lines().map(|line| format!("{INDENT}{line}\n")).collect();
                 vec!["xml".to_owned(), self.section.to_owned(), xml]
             }
         }
     }
+}
+
+/// XML with references also for the control characters from U+0080 on.
+fn printable_xml(element: Node<'_>, style: Style) -> String {
+    let mut xml = String::new();
+    for c in element.to_xml(style).chars() {
+        match entry::is_unprintable(c) {
+            true => xml += &format!("&#x{:02X};", u32::from(c)),
+            false => xml.push(c),
+        }
+    }
+    xml
 }
 
 fn section<'a>(cib: &'a Doc, name: &str) -> Option<Node<'a>> {
@@ -151,7 +166,7 @@ pub fn commands(cib: &Doc) -> Vec<String> {
     let command = |shown: Shown| match shown.lines {
         Some(lines) => for_shell(&lines.concat()),
         None => {
-            let xml = cib.node(shown.element).to_xml(Style::Compact);
+            let xml = printable_xml(cib.node(shown.element), Style::Compact);
             for_shell(&["xml".to_owned(), shown.section.to_owned(), xml])
         }
     };
@@ -186,14 +201,17 @@ struct Read {
 /// What is wrong in the text, with the number of the line. A text without nodes is refused: it is empty,
 /// or only a part of a configuration, and the rest would be deleted.
 pub fn parse(cib: &Doc, text: &str) -> anyhow::Result<Doc> {
-    let after = assemble(cib, words::entries(text)?)?;
+    let entries =
+        words::entries(text).map_err(|error| refusal(exit::DATAERR, error.to_string()))?;
+    let after = assemble(cib, all(cib), entries)?;
     let has_nodes =
         |cib: &Doc| section(cib, "nodes").is_some_and(|nodes| nodes.child("node").is_some());
-    ensure!(
-        has_nodes(&after) || !has_nodes(cib),
-        "the text names no node, so it is not a whole configuration, and everything else would be \
-         deleted; 'systole config show' prints all of it, and 'systole config add' adds an entry"
-    );
+    if has_nodes(cib) && !has_nodes(&after) {
+        let reason = "the text names no node, so it is not a whole configuration, and everything else \
+                      would be deleted; 'systole config show' prints all of it, and 'systole config \
+                      add' adds an entry";
+        return Err(refusal(exit::ERROR, reason));
+    }
     Ok(after)
 }
 
@@ -202,21 +220,24 @@ pub fn parse(cib: &Doc, text: &str) -> anyhow::Result<Doc> {
 /// # Errors
 /// If the entry is invalid, or there is one with this id already.
 pub fn with_entry(cib: &Doc, words: &[String]) -> anyhow::Result<Doc> {
-    let mut entries = words::entries(&print(cib))?;
-    entries.push(words::Entry { line: 0, words: words.to_vec() });
-    assemble(cib, entries)
+    let shown = all(cib);
+    let entries = shown.iter().map(|shown| shown.words(cib)).chain([words.to_vec()]);
+    let entries = entries.map(|words| words::Entry { line: 0, words }).collect();
+    assemble(cib, shown, entries)
 }
 
-fn assemble(cib: &Doc, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
-    let mut shown: Vec<Option<Shown>> = all(cib).into_iter().map(Some).collect();
+fn assemble(cib: &Doc, shown: Vec<Shown>, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
+    let mut shown: Vec<Option<Shown>> = shown.into_iter().map(Some).collect();
     // What is as before keeps its element, also if others have no id to tell them apart.
-    let mut kept: Vec<Option<Shown>> = Vec::new();
-    for entry in &entries {
-        let is_as_before =
-            |shown: &Option<Shown>| shown.as_ref().is_some_and(|s| s.words(cib) == entry.words);
-        let found = shown.iter().position(is_as_before);
-        kept.push(found.and_then(|ix| shown[ix].take()));
+    let mut by_words: BTreeMap<Vec<String>, VecDeque<usize>> = BTreeMap::new();
+    for (ix, shown) in shown.iter().flatten().enumerate() {
+        by_words.entry(shown.words(cib)).or_default().push_back(ix);
     }
+    let keep = |entry: &words::Entry| shown[by_words.get_mut(&entry.words)?.pop_front()?].take();
+    let kept: Vec<Option<Shown>> = entries.iter().map(keep).collect();
+    let rest = shown.iter().flatten().map(|shown| (shown.section, cib.node(shown.element)));
+    let mut unmatched = Unmatched::of(rest);
+    let mut lines = BTreeMap::new();
     let mut used: BTreeSet<String> = ids_in(cib.root()).collect();
     let mut all = Vec::new();
     for (entry, kept) in entries.iter().zip(kept) {
@@ -232,27 +253,23 @@ fn assemble(cib: &Doc, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
                     section: kept.section,
                     new: None,
                     former: Some(kept.element),
-                    members: without_others(element).1,
+                    // XML has the resources inside of it, and they have no entries.
+                    members: kept.lines.map(|_| without_others(element).1).unwrap_or_default(),
                     id: element.attr("id").map(str::to_owned),
                     is_placed: false,
                 }
             }
-            None => changed(cib, entry, &mut shown, &mut used).with_context(at)?,
+            None => changed(cib, entry, &mut unmatched, &mut used).with_context(at)?,
         };
-        let twice = all.iter().find(|other: &&Read| {
-            read.id.is_some() && other.id == read.id && other.section == read.section
-        });
+        let twice = read.id.clone().and_then(|id| lines.insert((read.section, id), read.line));
         if let Some(other) = twice {
             let id = read.id.unwrap_or_default();
-            let place = if other.line == 0 || read.line == 0 {
+            let place = if other == 0 || read.line == 0 {
                 String::new()
             } else {
                 format!("line {}: ", read.line)
             };
-            return Err(crate::edit::refusal(
-                cli_tools::exit::EXISTS,
-                format!("{place}'{id}' already exists"),
-            ));
+            return Err(refusal(exit::EXISTS, format!("{place}'{id}' already exists")));
         }
         all.push(read);
     }
@@ -264,7 +281,7 @@ fn assemble(cib: &Doc, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
 fn changed(
     cib: &Doc,
     entry: &words::Entry,
-    shown: &mut [Option<Shown>],
+    unmatched: &mut Unmatched<'_>,
     used: &mut BTreeSet<String>,
 ) -> anyhow::Result<Read> {
     if let [kind, section, xml] = &entry.words[..]
@@ -288,16 +305,7 @@ fn changed(
     }
     let read = entry::read(&entry.words)?;
     let new = read.element.root();
-    let is_former = |shown: &Shown| {
-        let old = cib.node(shown.element);
-        let same = |name: &str| old.attr(name) == new.attr(name);
-        let is_named = new.attr("id").is_some() || new.attr("uname").is_some();
-        shown.section == read.section
-            && old.name() == new.name()
-            && (!is_named || new.attr("id").map_or_else(|| same("uname"), |_| same("id")))
-    };
-    let found = shown.iter_mut().find(|shown| shown.as_ref().is_some_and(is_former));
-    let former = found.and_then(Option::take).map(|shown| shown.element);
+    let former = unmatched.take(read.section, new);
     if new.name() == "node" && former.is_none() {
         let node = new.attr("uname").unwrap_or_default();
         bail!("node '{node}' does not exist; nodes are added with 'systole cluster node add'");
@@ -326,13 +334,14 @@ fn changed(
 
 /// All entries as a `<configuration>`, with resources inside of those that name them.
 fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
+    let resources = all.iter().enumerate().filter(|(_, read)| read.section == "resources");
+    let resources: BTreeMap<String, usize> =
+        resources.filter_map(|(ix, read)| Some((read.id.clone()?, ix))).collect();
     let mut inside = BTreeSet::new();
     for read in &all {
         for member in &read.members {
             let at = if read.line == 0 { String::new() } else { format!("line {}: ", read.line) };
-            let exists =
-                all.iter().any(|r| r.section == "resources" && r.id.as_ref() == Some(member));
-            ensure!(exists, "{at}resource '{member}' does not exist");
+            ensure!(resources.contains_key(member), "{at}resource '{member}' does not exist");
             ensure!(inside.insert(member.clone()), "{at}resource '{member}' is in two others");
         }
     }
@@ -352,7 +361,7 @@ fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
                     former.filter(|former| former.parent().is_some_and(|p| p.name() == name));
                 let unlisted = former.into_iter().flat_map(unlisted_before);
                 unlisted.for_each(|unlisted| _ = doc.append_copy(at, unlisted));
-                place(cib, &mut doc, at, &mut all, ix);
+                place(cib, &mut doc, at, &mut all, &resources, ix);
             }
         }
         let last = section(cib, name).and_then(|section| section.all_children().last());
@@ -380,8 +389,15 @@ fn unlisted_before(element: Node<'_>) -> Vec<Node<'_>> {
     found
 }
 
-/// Adds an element and the resources in it.
-fn place(cib: &Doc, doc: &mut Doc, parent: NodeId, all: &mut [Read], ix: usize) {
+/// Adds an element and the resources in it; `resources` has their places in `all`.
+fn place(
+    cib: &Doc,
+    doc: &mut Doc,
+    parent: NodeId,
+    all: &mut [Read],
+    resources: &BTreeMap<String, usize>,
+    ix: usize,
+) {
     all[ix].is_placed = true;
     let (new, former, members) = (all[ix].new.take(), all[ix].former, all[ix].members.clone());
     let Some(source) = new.as_ref().map(Doc::root).or(former.map(|id| cib.node(id))) else {
@@ -389,14 +405,11 @@ fn place(cib: &Doc, doc: &mut Doc, parent: NodeId, all: &mut [Read], ix: usize) 
     };
     let element = doc.copy_shallow(source);
     doc.attach(parent, element, None);
+    let is_as_before = new.is_none() && !members.is_empty();
     let mut members = members.into_iter();
     let mut place_next = |doc: &mut Doc| {
-        let member = members.next()?;
-        let found =
-            all.iter().position(|r| r.section == "resources" && r.id.as_ref() == Some(&member));
-        found.map(|ix| place(cib, doc, element, all, ix))
+        resources.get(&members.next()?).map(|ix| place(cib, doc, element, all, resources, *ix))
     };
-    let is_as_before = new.is_none();
     for child in source.all_children() {
         // If nothing has changed, they stay where they are among the rest.
         match is_as_before && KINDS.contains(&child.name()) {

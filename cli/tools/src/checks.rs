@@ -6,9 +6,11 @@
 mod orders;
 mod params;
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::agents::Agent;
+use crate::messages::added;
 use cib_model::{CLONE_META, META};
 use cib_schema::similar;
 use cib_store::{Context, Operation, Who};
@@ -51,36 +53,53 @@ pub const KINDS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"]
 
 /// The problems of `after` that `before` does not have, each as a sentence that names the place.
 pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
-    let old = cib_model::unsupported(before.root());
-    let mut found = cib_model::unsupported(after.root());
-    found.retain(|text| !old.contains(text));
-    let known = elements(before);
-    for (id, element) in elements(after) {
-        if known.get(id).is_some_and(|old| text_of(*old) == text_of(element)) {
-            continue;
-        }
-        if KINDS.contains(&element.name()) {
-            found.extend(meta_names(element));
-        }
-        if element.name() == "primitive" {
-            found.extend(params::check(after, element, agents));
-        }
-        if element.name() == "rsc_location" {
-            found.extend(unknown_node(after, element));
-        }
+    let unsupported = |doc: &Doc| {
+        doc.root().child("configuration").map(cib_model::unsupported).unwrap_or_default()
+    };
+    let mut found = added(&unsupported(before), unsupported(after));
+    found.extend(of_elements(after, changed_elements(before, after), agents));
+    let loops = orders::loops(after);
+    if !loops.is_empty() {
+        found.extend(added(&orders::loops(before), loops));
     }
-    let old = orders::loops(before);
-    found.extend(orders::loops(after).into_iter().filter(|text| !old.contains(text)));
     found
 }
 
 /// Like [`problems`], but without existing problems of the changed elements: for tools that cannot
 /// fix all of them in one change.
 pub fn new_problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
-    let mut found = problems(before, after, agents);
-    if !found.is_empty() {
-        let old = problems(&Doc::new("cib"), before, agents);
-        found.retain(|text| !old.contains(text));
+    let found = problems(before, after, agents);
+    if found.is_empty() {
+        return found;
+    }
+    added(&of_elements(before, changed_elements(after, before), agents), found)
+}
+
+/// The resources and constraints of `after` that are missing or different in `before`.
+fn changed_elements<'a>(before: &Doc, after: &'a Doc) -> Vec<Node<'a>> {
+    let known = elements(before);
+    let is_same =
+        |old: Node<'_>, new: Node<'_>| old.is_written_as(new) || text_of(old) == text_of(new);
+    let mut all = elements(after);
+    all.retain(|id, new| known.get(id).is_none_or(|old| !is_same(*old, *new)));
+    all.into_values().collect()
+}
+
+fn of_elements(doc: &Doc, elements: Vec<Node<'_>>, agents: &dyn Agents) -> Vec<String> {
+    let mut answers = params::Answers::default();
+    let remote = LazyCell::new(|| cib_model::remote_nodes(doc.root()).map(|n| n.name).collect());
+    let is_remote = |name: &str| BTreeSet::<String>::contains(&remote, name);
+    let mut found = Vec::new();
+    for element in elements {
+        if KINDS.contains(&element.name()) {
+            found.extend(meta_names(element));
+        }
+        if element.name() == "primitive" {
+            found.extend(params::check(doc, element, agents, &mut answers));
+        }
+        if element.name() == "rsc_location" {
+            found.extend(unknown_node(doc, element, is_remote));
+        }
     }
     found
 }
@@ -129,13 +148,12 @@ fn meta_names(element: Node<'_>) -> Vec<String> {
         .collect()
 }
 
-fn unknown_node(doc: &Doc, location: Node<'_>) -> Option<String> {
+fn unknown_node(doc: &Doc, location: Node<'_>, is_remote: impl Fn(&str) -> bool) -> Option<String> {
     let node = location.attr("node")?;
     let nodes = cib_model::section(doc.root(), "nodes");
     let known: BTreeSet<&str> =
         nodes.into_iter().flat_map(|n| n.children()).filter_map(|n| n.attr("uname")).collect();
-    let is_remote = || cib_model::remote_nodes(doc.root()).any(|remote| remote.name == node);
-    if known.is_empty() || known.contains(node) || is_remote() {
+    if known.is_empty() || known.contains(node) || is_remote(node) {
         return None;
     }
     let id = location.attr("id").unwrap_or_default();
@@ -305,5 +323,37 @@ mod tests {
         let worse = cib(&primitive("ocf:t:vip", &[("cuont", "3")], ""), "");
         let found = new_problems(&before, &worse, &Few);
         assert!(found.len() == 1 && found[0].contains("did you mean 'count'?"), "{found:?}");
+    }
+
+    /// Counts how often agents are run.
+    struct Counting(std::cell::Cell<usize>);
+
+    impl Agents for Counting {
+        fn metadata(&self, agent: &Agent) -> Option<String> {
+            self.0.set(self.0.get() + 1);
+            Few.metadata(agent)
+        }
+
+        fn validate(&self, _: &Agent, _: &[(String, String)]) -> Result<(), String> {
+            self.0.set(self.0.get() + 1);
+            Ok(())
+        }
+
+        fn similar(&self, _: &Agent) -> Option<String> {
+            None
+        }
+    }
+
+    #[test]
+    fn agents_are_asked_each_question_once_and_only_about_changed_resources() {
+        let named = |n| primitive("ocf:t:vip", &[IP], "").replace("id=\"r", &format!("id=\"r{n}"));
+        let many: String = (0..50).map(named).collect();
+        let calls = |before: &Doc, after: &Doc| {
+            let agents = Counting(0.into());
+            (new_problems(before, after, &agents).len(), agents.0.get())
+        };
+        assert_eq!(calls(&cib("", ""), &cib(&many, "")), (0, 2));
+        let wrong = many.clone() + &primitive("ocf:t:vip", &[], "");
+        assert_eq!(calls(&cib(&many, ""), &cib(&wrong, "")), (1, 1));
     }
 }

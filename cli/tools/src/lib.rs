@@ -56,6 +56,7 @@ mod keygen;
 mod libraries;
 mod live;
 pub mod log;
+pub mod messages;
 pub mod nvattrs;
 pub mod options;
 pub mod output;

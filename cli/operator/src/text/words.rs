@@ -1,6 +1,7 @@
 //! Words and entries of a text.
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
+use text_base::{Lookalike, lookalike};
 
 /// An entry, with the line where it begins; 0 if it is from elsewhere.
 pub(super) struct Entry {
@@ -37,6 +38,9 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
         while let Some(c) = chars.next() {
             match (quote, c) {
                 (Some((end, _)), _) if c == end => quote = None,
+                (None, '\\') if !chars.as_str().is_empty() && chars.as_str().trim().is_empty() => {
+                    bail!("line {number}: a blank follows the backslash at its end; remove both")
+                }
                 (None | Some(('"', _)), '\\') => {
                     // At the end of a line, where other tools want it, it is not a word.
                     let next = chars.next();
@@ -47,6 +51,10 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
                     word.get_or_insert_default();
                 }
                 (None, _) if c.is_whitespace() => entry.words.extend(word.take()),
+                (None, _) => {
+                    check_unquoted(c, word.as_deref(), number)?;
+                    word.get_or_insert_default().push(c);
+                }
                 _ => word.get_or_insert_default().push(c),
             }
         }
@@ -62,6 +70,18 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
     Ok(entries)
 }
 
+/// Refuses a character that was probably pasted from a document. `before` is the start of its word.
+fn check_unquoted(c: char, before: Option<&str>, line: usize) -> anyhow::Result<()> {
+    let begins = before.is_none_or(|before| before.ends_with('='));
+    match lookalike(c).filter(|odd| begins || !matches!(odd, Lookalike::Quote(_))) {
+        Some(odd) => bail!(
+            "line {line} contains {odd}; {}. If it is meant, put the word in straight quotes",
+            odd.remedy()
+        ),
+        None => Ok(()),
+    }
+}
+
 fn is_xml(words: &[String]) -> bool {
     words.len() == 3 && words[0] == "xml"
 }
@@ -73,7 +93,8 @@ const WIDTH: usize = 96;
 pub(super) fn join(words: &[String]) -> String {
     let (mut text, mut width) = (String::new(), 0);
     for word in words {
-        let word = quoted(word, |c| !c.is_whitespace() && !"'\"\\".contains(c));
+        let word =
+            quoted(word, |c| !c.is_whitespace() && !"'\"\\".contains(c) && lookalike(c).is_none());
         let length = word.chars().count();
         match width {
             0 => {}

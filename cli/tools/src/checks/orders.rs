@@ -6,26 +6,36 @@ use cib_xml::{Doc, Node};
 
 use super::KINDS;
 
-/// A primitive, and the action on it.
-type Step = (String, String);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step<'a> {
+    /// A primitive, and the action on it.
+    Action(&'a str, &'a str),
+    /// The point between two sets of actions. It saves an edge for each pair of them.
+    Barrier(usize),
+}
+
+type Edges<'a> = BTreeMap<Step<'a>, BTreeSet<Step<'a>>>;
+
+/// Has action `a` on all of `first` precede action `b` on all of `then`.
+fn add<'a>(edges: &mut Edges<'a>, first: &[&'a str], a: &'a str, then: &[&'a str], b: &'a str) {
+    let mut next: Vec<Step<'a>> = then.iter().map(|id| Step::Action(id, b)).collect();
+    if first.len() > 1 && then.len() > 1 {
+        let barrier = Step::Barrier(edges.len());
+        edges.insert(barrier, std::mem::replace(&mut next, vec![barrier]).into_iter().collect());
+    }
+    first.iter().for_each(|id| edges.entry(Step::Action(id, a)).or_default().extend(&next));
+}
 
 /// The loops among mandatory orders, each a sentence.
 pub(super) fn loops(doc: &Doc) -> Vec<String> {
     let Some(configuration) = doc.root().child("configuration") else { return Vec::new() };
-    let mut edges: BTreeMap<Step, BTreeSet<Step>> = BTreeMap::new();
-    let resources = configuration.child("resources");
-    let leaves = |id: &str| -> Vec<String> {
-        let all = resources.into_iter().flat_map(|r| r.descendants());
-        let named = all.filter(|n| KINDS.contains(&n.name()) && n.attr("id") == Some(id));
-        named.flat_map(primitives).collect()
-    };
-    let mut add = |first: &[String], a: &str, then: &[String], b: &str| {
-        for before in first {
-            let after = edges.entry((before.clone(), a.to_owned())).or_default();
-            after.extend(then.iter().map(|id| (id.clone(), b.to_owned())));
-        }
-    };
-    for group in resources.into_iter().flat_map(|r| r.descendants()) {
+    let edges = &mut Edges::new();
+    let all = configuration.child("resources").into_iter().flat_map(|r| r.descendants());
+    let resources: Vec<Node<'_>> = all.filter(|n| KINDS.contains(&n.name())).collect();
+    let by_id: BTreeMap<&str, Vec<&str>> =
+        resources.iter().filter_map(|n| Some((n.attr("id")?, primitives(*n)))).collect();
+    let leaves = |id: &str| by_id.get(id).map_or(&[][..], Vec::as_slice);
+    for group in resources {
         let ordered = |n: &Node<'_>| {
             let pairs = n.children_named("meta_attributes").flat_map(|m| m.children());
             !pairs
@@ -34,7 +44,7 @@ pub(super) fn loops(doc: &Doc) -> Vec<String> {
         };
         if group.name() == "group" && ordered(&group) {
             let members = primitives(group);
-            members.windows(2).for_each(|two| add(&two[..1], "start", &two[1..], "start"));
+            members.windows(2).for_each(|two| add(edges, &two[..1], "start", &two[1..], "start"));
         }
     }
     let constraints = configuration.child("constraints");
@@ -45,24 +55,24 @@ pub(super) fn loops(doc: &Doc) -> Vec<String> {
         if let (Some(first), Some(then)) = (order.attr("first"), order.attr("then")) {
             let a = order.attr("first-action").unwrap_or("start");
             let b = order.attr("then-action").unwrap_or(a);
-            add(&leaves(first), a, &leaves(then), b);
+            add(edges, leaves(first), a, leaves(then), b);
         }
-        let mut last: Option<(Vec<String>, String)> = None;
+        let mut last: Option<(Vec<&str>, &str)> = None;
         for set in order.children_named("resource_set") {
-            let action = set.attr("action").unwrap_or("start").to_owned();
+            let action = set.attr("action").unwrap_or("start");
             let refs = set.children_named("resource_ref").filter_map(|r| r.attr("id"));
-            let members: Vec<Vec<String>> = refs.map(&leaves).collect();
+            let members: Vec<&[&str]> = refs.map(leaves).collect();
             if set.attr("sequential") != Some("false") {
-                members.windows(2).for_each(|two| add(&two[0], &action, &two[1], &action));
+                members.windows(2).for_each(|two| add(edges, two[0], action, two[1], action));
             }
             let all = members.concat();
             if let Some((before, a)) = &last {
-                add(before, a, &all, &action);
+                add(edges, before, a, &all, action);
             }
             last = Some((all, action));
         }
     }
-    cycle(&edges).into_iter().collect()
+    cycle(edges).into_iter().collect()
 }
 
 fn is_mandatory(order: Node<'_>) -> bool {
@@ -71,50 +81,49 @@ fn is_mandatory(order: Node<'_>) -> bool {
 }
 
 /// The primitives in a resource, which may be one.
-fn primitives(resource: Node<'_>) -> Vec<String> {
-    let own = [resource].into_iter().filter(|n| n.name() == "primitive");
-    let inner = resource.descendants().filter(|n| n.name() == "primitive");
-    let mut ids: Vec<String> = Vec::new();
-    for id in own.chain(inner).filter_map(|n| n.attr("id")) {
-        if !ids.iter().any(|known| known == id) {
-            ids.push(id.to_owned());
-        }
-    }
-    ids
+fn primitives(resource: Node<'_>) -> Vec<&str> {
+    let all = resource.descendants().filter(|n| n.name() == "primitive");
+    all.filter_map(|n| n.attr("id")).collect()
 }
 
 /// The first loop found.
-fn cycle(edges: &BTreeMap<Step, BTreeSet<Step>>) -> Option<String> {
-    let mut done: BTreeSet<&Step> = BTreeSet::new();
-    for root in edges.keys() {
-        // Each entry is a step, with the following steps that have not been checked yet.
-        let mut path: Vec<(&Step, Vec<&Step>)> = Vec::new();
-        let after = |step: &Step| edges.get(step).map_or_else(Vec::new, |s| s.iter().collect());
-        if !done.contains(root) {
-            path.push((root, after(root)));
-        }
-        while let Some((step, rest)) = path.last_mut() {
-            let step = *step;
-            let Some(next) = rest.pop() else {
-                done.insert(step);
-                path.pop();
-                continue;
-            };
-            if let Some(from) = path.iter().position(|(known, _)| *known == next) {
-                let words = path[from..].iter().map(|(step, _)| *step).chain([next]);
-                let words: Vec<String> =
-                    words.map(|(id, action)| format!("{action} {id}")).collect();
-                return Some(format!(
-                    "the orders form a loop, so none of these can ever start: {}",
-                    words.join(", then ")
-                ));
+fn cycle(edges: &Edges<'_>) -> Option<String> {
+    // For each step that was reached, its place in the path while it is there.
+    let mut seen: BTreeMap<Step<'_>, Option<usize>> = BTreeMap::new();
+    // Each entry is a step, with the following steps that have not been checked yet.
+    let mut path: Vec<(Step<'_>, Vec<Step<'_>>)> = Vec::new();
+    let mut roots = edges.keys().copied();
+    loop {
+        let next = match path.last_mut() {
+            None => roots.next()?,
+            Some((step, rest)) => {
+                let Some(next) = rest.pop() else {
+                    seen.insert(*step, None);
+                    path.pop();
+                    continue;
+                };
+                next
             }
-            if !done.contains(next) {
-                path.push((next, after(next)));
+        };
+        match seen.get(&next) {
+            Some(Some(from)) => return Some(sentence(path[*from..].iter().map(|(step, _)| *step))),
+            Some(None) => {}
+            None => {
+                seen.insert(next, Some(path.len()));
+                path.push((next, edges.get(&next).into_iter().flatten().copied().collect()));
             }
         }
     }
-    None
+}
+
+fn sentence<'a>(steps: impl Iterator<Item = Step<'a>>) -> String {
+    let words = steps.filter_map(|step| match step {
+        Step::Action(id, action) => Some(format!("{action} {id}")),
+        Step::Barrier(_) => None,
+    });
+    let mut words: Vec<String> = words.collect();
+    words.extend(words.first().cloned());
+    format!("the orders form a loop, so none of these can ever start: {}", words.join(", then "))
 }
 
 #[cfg(test)]
@@ -169,5 +178,18 @@ mod tests {
             of(&(order("a", "b", "") + &order("a", "g", "") + &order("b", "g", ""))),
             [""; 0]
         );
+    }
+
+    #[test]
+    fn a_loop_through_two_large_sets_names_only_actions() {
+        let set = |ids: [&str; 2]| {
+            let refs = ids.map(|id| format!("<resource_ref id=\"{id}\"/>")).concat();
+            format!("<resource_set sequential=\"false\">{refs}</resource_set>")
+        };
+        let sets =
+            format!("<rsc_order id=\"s\">{}{}</rsc_order>", set(["a", "b"]), set(["g", "c"]));
+        assert_eq!(of(&sets), [""; 0]);
+        let found = of(&(sets + &order("c", "b", "")));
+        assert!(found[0].ends_with(": start c, then start b, then start c"), "{found:?}");
     }
 }

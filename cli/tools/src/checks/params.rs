@@ -1,5 +1,7 @@
 //! Checks a primitive against the metadata of its agent.
 
+use std::collections::BTreeMap;
+
 use crate::agents::Agent;
 use cib_model::FENCE_DEVICE;
 use cib_xml::{Doc, Node};
@@ -58,13 +60,39 @@ fn parameters(description: &Doc) -> Vec<Parameter<'_>> {
 /// The primitive, and its template if it has one.
 fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
     let template = primitive.attr("template").and_then(|id| {
-        let resources = cib_model::section(doc.root(), "resources")?;
-        resources.children().find(|n| n.name() == "template" && n.attr("id") == Some(id))
+        let resources = cib_model::section(doc.root(), "resources");
+        let mut named = doc.elements_with_id(id).filter(|n| n.attr("id") == Some(id));
+        named.find(|n| n.name() == "template" && n.parent() == resources)
     });
     [primitive].into_iter().chain(template).collect()
 }
 
-pub(super) fn check(doc: &Doc, primitive: Node<'_>, agents: &dyn Agents) -> Vec<String> {
+/// What agents have answered, by their names. Each answer costs a process, so no question is repeated.
+#[derive(Default)]
+pub(super) struct Answers {
+    /// The metadata; for an agent that is not installed, the remedy.
+    descriptions: BTreeMap<String, Result<Option<Doc>, String>>,
+    /// What is wrong with these parameters.
+    verdicts: BTreeMap<(String, Parameters), Option<String>>,
+}
+
+type Parameters = Vec<(String, String)>;
+
+fn describe(agent: &Agent, agents: &dyn Agents) -> Result<Option<Doc>, String> {
+    let text = agents.metadata(agent).ok_or_else(|| match agents.similar(agent) {
+        Some(other) => format!("did you mean {other}?"),
+        None => "install it, or see 'crm_resource --list-agents CLASS' for the installed ones"
+            .to_owned(),
+    })?;
+    Ok(Doc::parse(&text[text.find("<resource-agent").unwrap_or(0)..]).ok())
+}
+
+pub(super) fn check(
+    doc: &Doc,
+    primitive: Node<'_>,
+    agents: &dyn Agents,
+    known: &mut Answers,
+) -> Vec<String> {
     let id = primitive.attr("id").unwrap_or_default();
     let sources = sources(doc, primitive);
     let attribute = |name| sources.iter().find_map(|source| source.attr(name));
@@ -73,26 +101,22 @@ pub(super) fn check(doc: &Doc, primitive: Node<'_>, agents: &dyn Agents) -> Vec<
     };
     let provider = attribute("provider").map(str::to_owned);
     let agent = Agent { class: class.to_owned(), provider, name: name.to_owned() };
-    let Some(text) = agents.metadata(&agent) else {
-        let remedy = match agents.similar(&agent) {
-            Some(other) => format!("did you mean {other}?"),
-            None => "install it, or see 'crm_resource --list-agents CLASS' for the installed ones"
-                .to_owned(),
-        };
-        return vec![format!(
-            "resource {id}: the agent {agent} is not installed on this node; {remedy}"
-        )];
-    };
     let mut found = Vec::new();
-    let root = text.find("<resource-agent").unwrap_or(0);
-    if let Ok(description) = Doc::parse(&text[root..]) {
-        found.extend(against(&agent, &sources, &parameters(&description)));
-        found.extend(operations(&sources, &description));
+    match known.descriptions.entry(agent.to_string()).or_insert_with(|| describe(&agent, agents)) {
+        Err(remedy) => {
+            found.push(format!("the agent {agent} is not installed on this node; {remedy}"))
+        }
+        Ok(Some(description)) => {
+            found.extend(against(&agent, &sources, &parameters(description)));
+            found.extend(operations(&sources, description));
+        }
+        Ok(None) => {}
     }
     if found.is_empty() {
         let params = sources.iter().rev().flat_map(|s| pairs(*s, "instance_attributes"));
         let params: Vec<_> = params.map(|(n, v)| (n.to_owned(), v.to_owned())).collect();
-        found.extend(agents.validate(&agent, &params).err());
+        let verdict = known.verdicts.entry((agent.to_string(), params));
+        found.extend(verdict.or_insert_with_key(|(_, p)| agents.validate(&agent, p).err()).clone());
     }
     found.into_iter().map(|text| format!("resource {id}: {text}")).collect()
 }
