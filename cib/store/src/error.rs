@@ -41,6 +41,8 @@ pub enum ErrorKind {
     Overtaken,
     /// The reply takes too long.
     TimedOut,
+    /// The daemon has refused the request for its size. Nodes never send this to each other.
+    TooLarge,
 }
 
 impl ErrorKind {
@@ -63,12 +65,13 @@ impl ErrorKind {
             ErrorKind::NotConnected => 102,
             ErrorKind::TimedOut => 124,
             ErrorKind::Overtaken => 75,
+            ErrorKind::TooLarge => 65,
         }
     }
 
     /// The kind with this exit status.
     pub fn from_exit_code(code: i32) -> Option<ErrorKind> {
-        const ALL: [ErrorKind; 16] = [
+        const ALL: [ErrorKind; 17] = [
             ErrorKind::NoSuchItem,
             ErrorKind::Exists,
             ErrorKind::Invalid,
@@ -85,6 +88,7 @@ impl ErrorKind {
             ErrorKind::Busy,
             ErrorKind::NotConnected,
             ErrorKind::TimedOut,
+            ErrorKind::TooLarge,
         ];
         ALL.into_iter().find(|kind| kind.exit_code() == code)
     }
@@ -109,6 +113,7 @@ impl ErrorKind {
             ErrorKind::NotConnected => "Transport endpoint is not connected",
             ErrorKind::Overtaken => "The membership changed meanwhile",
             ErrorKind::TimedOut => "Timer expired",
+            ErrorKind::TooLarge => "Request too large",
         }
     }
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef};
 use cib_xml::Doc;
 use cli_tools::agents::Agent;
@@ -52,8 +51,7 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn read_conf(path: &Path) -> anyhow::Result<Config> {
-    let text =
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = text_files::read(path)?;
     Ok(membership_conf::parse_named(&path.display().to_string(), &text)?)
 }
 

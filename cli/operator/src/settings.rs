@@ -1,9 +1,7 @@
 //! What is configured without effect.
 
-use std::fs;
-
 use cib_xml::Doc;
-use crm_settings::environment::{Environment, FILES};
+use crm_settings::environment::Environment;
 
 /// The file that the daemons read unless they are told otherwise.
 pub const CONF: &str = "/etc/corosync/corosync.conf";
@@ -15,16 +13,19 @@ pub fn without_effect(cib: &Doc) -> Vec<String> {
     found
 }
 
-/// The same in this node's files only. A file that cannot be read says nothing.
+/// The same in this node's files only, and which of these cannot be read.
 pub fn without_effect_here() -> Vec<String> {
-    let conf = fs::read_to_string(CONF).ok().and_then(|text| membership_conf::parse(&text).ok());
-    let warnings = conf.into_iter().flat_map(|conf| conf.warnings);
-    let mut found: Vec<String> = warnings.map(|w| format!("{CONF}, {w}")).collect();
-    let mut environment = Environment::default();
-    FILES
-        .iter()
-        .filter_map(|file| fs::read_to_string(file).ok())
-        .for_each(|t| environment.read(&t));
-    found.extend(environment.without_effect());
+    let mut found = match text_files::read_optional(CONF) {
+        Ok(None) => Vec::new(),
+        Ok(Some(text)) => match membership_conf::parse_named(CONF, &text) {
+            Ok(conf) => conf.warnings.iter().map(|warning| format!("{CONF}, {warning}")).collect(),
+            Err(errors) => errors.0.iter().map(ToString::to_string).collect(),
+        },
+        Err(error) => vec![error.to_string()],
+    };
+    match Environment::from_files(text_files::read_optional) {
+        Ok(environment) => found.extend(environment.without_effect()),
+        Err(error) => found.push(error.to_string()),
+    }
     found
 }

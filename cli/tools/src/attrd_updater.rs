@@ -72,7 +72,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         }
         for (name, host, value) in found {
             match out.quiet {
-                true => out.line(&value),
+                true => out.value(&value),
                 false => {
                     out.line(&format!("name=\"{name}\" host=\"{host}\" value=\"{value}\""));
                 }
@@ -161,6 +161,9 @@ fn update(given: &Given, node: &str) -> Result<Update, ToolError> {
     update.utilization = given.has("utilization");
     match given.get("delay") {
         Some(delay) => {
+            if let Some(how) = cib_model::misread_duration(delay) {
+                complain!("warning: the delay {delay} {how}");
+            }
             let ms = cib_model::parse_ms(delay).and_then(|ms| u64::try_from(ms).ok());
             let wrong = || usage(&format!("{delay} is not a valid duration"));
             let ms = ms.ok_or_else(wrong)?;

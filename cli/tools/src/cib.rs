@@ -85,12 +85,8 @@ impl FileCib {
     /// # Errors
     /// If it cannot be read or is not XML.
     pub fn open(path: &str, who: Who) -> Result<FileCib, StoreError> {
-        let text = if path == "-" {
-            std::io::read_to_string(std::io::stdin())
-        } else {
-            crate::input::read_file(path.as_ref())
-        };
-        let text = text.map_err(|e| StoreError::new(ErrorKind::NoSuchItem, e.to_string()))?;
+        let text = crate::input::read(path.as_ref());
+        let text = text.map_err(|e| StoreError::new(ErrorKind::NoSuchItem, e.cause.to_string()))?;
         let mut doc =
             Doc::parse(&text).map_err(|e| StoreError::new(ErrorKind::NoSuchItem, e.to_string()))?;
         crate::input::complete(&mut doc);
@@ -193,7 +189,9 @@ pub(crate) fn user_named(name: &str) -> Who {
 
 /// The groups that the user belongs to, by `/etc/group` and `/etc/passwd`.
 fn groups_of(user: &str) -> Vec<String> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    // The full names of users are often in Latin-1.
+    let read =
+        |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
     let passwd = read("/etc/passwd");
     let primary = passwd
         .lines()

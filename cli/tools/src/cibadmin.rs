@@ -165,7 +165,8 @@ fn with_status(op: Operation, cib: &mut dyn Cib) -> Result<Operation, ToolError>
 
 fn report(out: &mut Out, error: &StoreError) -> i32 {
     out.fail(&format!("CIB API call failed: {}", error.kind.text()));
-    if out.verbose > 0 && !error.detail.is_empty() {
+    if (out.verbose > 0 || error.kind == cib_store::ErrorKind::TooLarge) && !error.detail.is_empty()
+    {
         out.error(&error.detail);
     }
     if let Some(output) = &error.output {
@@ -286,7 +287,12 @@ fn show_access(given: &Given, out: &mut Out, user: &str) -> Result<i32, ToolErro
     };
     let mut text = format!("<!-- ACLs as evaluated for user {user} -->\n");
     match style {
-        "color" => write_colored(doc.root(), &rights, 0, &mut text),
+        "color" => {
+            write_colored(doc.root(), &rights, 0, &mut text);
+            out.print_with_controls(&text);
+            out.xml(Element::new("output").raw(text));
+            return Ok(exit::OK);
+        }
         "namespace" => write_marked(doc.root(), &rights, 0, None, &mut text),
         _ => write_banners(doc.root(), &rights, 0, None, &mut text),
     }
@@ -309,7 +315,7 @@ fn write_colored(node: Node<'_>, rights: &[Access], depth: usize, out: &mut Stri
         Access::Denied => "\x1b[31m",
     };
     let indent = "  ".repeat(depth);
-    let tag = tag_of(node, "");
+    let tag = text_base::escaped(&tag_of(node, "")).into_owned();
     if node.children().next().is_none() {
         out.push_str(&format!("{indent}{color}{tag}/>\x1b[0m\n"));
         return;

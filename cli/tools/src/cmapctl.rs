@@ -79,7 +79,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
             ));
         };
         if out.quiet {
-            out.line(value);
+            out.value(value);
         } else {
             out.line(&format!("{key} ({kind}) = {value}"));
         }

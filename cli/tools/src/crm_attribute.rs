@@ -244,7 +244,7 @@ fn update_live(job: &Job) -> Result<(), ToolError> {
 
 fn show(job: &Job, pair: &Pair, out: &mut Out) {
     if out.quiet {
-        out.line(&pair.value);
+        out.value(&pair.value);
     } else {
         let id = job.id.as_ref().map(|id| format!(" id={id}")).unwrap_or_default();
         out.line(&format!("scope={}{id} name={} value={}", job.scope, pair.name, pair.value));

@@ -35,7 +35,8 @@ fn xml(given: &Given, string: &str, file: &str) -> Result<Option<Doc>, ToolError
         None => Ok(None),
         Some(which) => {
             let source = given.get(which).unwrap_or_default();
-            let text = if which == file { input::read_text(source)? } else { source.to_string() };
+            let text =
+                if which == file { input::read_text(source)? } else { input::argument(source)? };
             let what = if which == file { source } else { "the XML given" };
             input::parse(&text, what).map(Some)
         }

@@ -282,7 +282,7 @@ fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<()
         }
         std::thread::sleep(std::time::Duration::from_millis(u64::from(ms)));
         if !out.has_file() {
-            out.print("\x1b[H\x1b[2J");
+            out.print_with_controls("\x1b[H\x1b[2J");
             out.no_spacer();
             out.flush();
         }

@@ -14,6 +14,7 @@ use cib_model::SECRET_NAMES;
 use cib_xml::{Doc, Style};
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
+use text_files::SETTINGS_MAX;
 
 use crate::args::{Given, Opt, Value, flag, opt, value};
 use crate::connect::connect;
@@ -212,7 +213,8 @@ impl Report<'_> {
             let mut file = io(&path, fs::File::create(&path))?;
             io(&path, file.write_all(self.clean(text).as_bytes()))
         };
-        let saved = || fs::read_to_string(SAVED_CIB).ok().and_then(|t| Doc::parse(&t).ok());
+        let saved =
+            || crate::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
         let live = connect().and_then(|mut cib| cib.read()).ok();
         let source = if live.is_some() { "the running cluster" } else { "the saved file" };
         if let Some(mut doc) = live.or_else(saved) {
@@ -220,8 +222,10 @@ impl Report<'_> {
             put("cib.xml", &doc.root().to_xml(Style::Pretty))?;
         }
         put("sysinfo.txt", &format!("cib.xml is from {source}\n{}", sysinfo()))?;
-        if let Ok(text) = fs::read_to_string(CONFIG) {
-            put("corosync.conf", &text)?;
+        match text_files::read_lossy(CONFIG, SETTINGS_MAX) {
+            Ok(text) => put("corosync.conf", &text)?,
+            Err(error) if error.is_missing() => {}
+            Err(error) => put("corosync.conf", &format!("# {error}\n"))?,
         }
         for (name, tool, args) in [
             ("crm_mon.txt", "crm_mon", &["-1", "-r", "-A", "-f", "-c"][..]),
@@ -315,11 +319,17 @@ impl Report<'_> {
 
 /// The log files that this node's configuration names, each with its name in the report.
 fn configured_logs() -> Vec<(String, PathBuf)> {
+    // A report is most needed where something is broken, so it goes on with the defaults.
+    let read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
+        Err(error) if !error.is_missing() => {
+            complain!("warning: {error}; a log that it names is not collected");
+            String::new()
+        }
+        text => text.unwrap_or_default(),
+    };
     let mut environment = Environment::default();
-    for file in environment::FILES {
-        environment.read(&fs::read_to_string(file).unwrap_or_default());
-    }
-    let config = fs::read_to_string(CONFIG).unwrap_or_default();
+    environment::FILES.into_iter().for_each(|file| environment.read(&read(file)));
+    let config = read(CONFIG);
     let ring = membership_conf::parse(&config).ok().and_then(|config| config.logging.logfile);
     logs_of(&environment, ring.as_deref())
 }

@@ -251,7 +251,8 @@ fn commit(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     unless_forced(given, name, what, "cluster")?;
     let doc = read_shadow(name)?;
     let failed = |text: &str, e: &cib_store::StoreError| {
-        ToolError::new(e.exit_code(), format!("{text}: {}", e.kind.text()))
+        let why = if e.kind == cib_store::ErrorKind::TooLarge { &e.detail } else { e.kind.text() };
+        ToolError::new(e.exit_code(), format!("{text}: {why}"))
     };
     let mut real: Box<dyn Cib> =
         connect_real().map_err(|e| failed("Could not connect to CIB", &e))?;

@@ -262,7 +262,7 @@ fn get(given: &Given, doc: &Doc, ticket: &str, out: &mut Out) -> Result<(), Tool
     let Some(value) = value.or(given.get("default")) else {
         return Err(ToolError::silent(exit::NOSUCH));
     };
-    out.line(value);
+    out.value(value);
     let attribute = Element::new("attribute").attr("name", name).attr("value", value);
     let ticket = Element::new("ticket").attr("id", ticket).child(attribute);
     out.xml(Element::new("tickets").child(ticket));

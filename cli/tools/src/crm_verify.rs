@@ -1,5 +1,6 @@
 //! `crm_verify`: checks a configuration for errors and questionable settings.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cib_model::Model;
@@ -54,7 +55,7 @@ fn load(given: &Given) -> Result<Doc, ToolError> {
         return read(path);
     }
     if let Some(text) = given.get("xml-text") {
-        return Doc::parse(text).map_err(unreadable);
+        return Doc::parse(&crate::input::argument(text)?).map_err(unreadable);
     }
     if given.has("xml-pipe") {
         return read("-");
@@ -149,7 +150,7 @@ fn check(mut doc: Doc) -> Findings {
     crate::input::complete(&mut doc);
     let invalid = cib_model::invalid_values(doc.root());
     found.idle = cib_model::without_effect(doc.root(), None);
-    found.idle.retain(|text| !invalid.contains(text));
+    found.idle = crate::messages::added(&invalid, found.idle);
     let problems = cib_schema::validate_strictly(&doc);
     for problem in &problems {
         found.error(&problem.to_string());
@@ -169,7 +170,7 @@ fn check(mut doc: Doc) -> Findings {
         found.blind_faith = !fences;
         let mut plan = schedule_model(model, now, PlanFlags::default(), 0);
         plan.check_operations();
-        let mut seen = Vec::new();
+        let mut seen = BTreeSet::new();
         for problem in plan.problems() {
             if !is_configuration(problem.error, &problem.text) || seen.contains(&problem.text) {
                 continue;
@@ -179,7 +180,7 @@ fn check(mut doc: Doc) -> Findings {
             } else {
                 found.warning(&problem.text);
             }
-            seen.push(problem.text);
+            seen.insert(problem.text);
         }
     }
     invalid.iter().for_each(|text| found.error(text));

@@ -182,7 +182,7 @@ pub(crate) fn corosync(given: &Given, out: &mut Out) -> i32 {
 }
 
 fn test_config(path: &str, out: &mut Out) -> i32 {
-    let read = std::fs::read_to_string(path).map_err(|e| format!("cannot read {path}: {e}"));
+    let read = text_files::read(path).map_err(|error| error.to_string());
     let parse = |text: String| {
         membership_conf::parse_named(path, &text).map_err(|errors| errors.to_string())
     };

@@ -1,6 +1,6 @@
 //! XML input of tools.
 
-use std::io::Read;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 
 use bzip2::read::BzDecoder;
@@ -10,43 +10,55 @@ use crate::args::Given;
 use crate::error::ToolError;
 use crate::exit;
 
-/// The maximum size of an unpacked file: a small compressed file can expand to any size.
-const UNPACKED_MAX: u64 = 1 << 30;
+/// The maximum size of a file, also unpacked: a small compressed file can expand to any size.
+const FILE_MAX: u64 = 1 << 30;
 
 /// The text of a file; files compressed with bzip2, as inputs of plans are, are unpacked.
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn read_file(path: &Path) -> std::io::Result<String> {
-    let bytes = std::fs::read(path)?;
-    let not_text = |e| std::io::Error::new(std::io::ErrorKind::InvalidData, e);
-    if !bytes.starts_with(b"BZh") {
-        return String::from_utf8(bytes).map_err(not_text);
+pub fn read_file(path: &Path) -> Result<String, text_files::Error> {
+    let name = path.display().to_string();
+    let mut file = BufReader::new(text_files::open(path, FILE_MAX)?);
+    // If this fails, so does reading.
+    match file.fill_buf().is_ok_and(|start| start.starts_with(b"BZh")) {
+        true => text_files::read_from(&name, BzDecoder::new(file), FILE_MAX),
+        false => text_files::read_from(&name, file, FILE_MAX),
     }
-    let mut text = String::new();
-    BzDecoder::new(&bytes[..]).take(UNPACKED_MAX).read_to_string(&mut text)?;
-    Ok(text)
 }
 
-/// The text of a file, like [`read_file`]; `-` for standard input.
+/// As [`read_file`]; `-` is standard input.
+///
+/// # Errors
+/// If it cannot be read.
+pub fn read(path: &Path) -> Result<String, text_files::Error> {
+    match path.as_os_str() == "-" {
+        true => text_files::read_from("standard input", std::io::stdin(), FILE_MAX),
+        false => read_file(path),
+    }
+}
+
+/// As [`read`], with the message and the exit status of Pacemaker's tools.
 ///
 /// # Errors
 /// If it cannot be read.
 pub fn read_text(path: &str) -> Result<String, ToolError> {
-    let mut text = String::new();
-    let read = if path == "-" {
-        std::io::stdin().read_to_string(&mut text).map(|_| ())
-    } else {
-        read_file(Path::new(path)).map(|t| text = t)
-    };
-    match read {
-        Ok(()) => Ok(text),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Err(ToolError::new(
-            exit::NOINPUT,
-            format!("Couldn't read {path}: No such file or directory"),
-        )),
-        Err(e) => Err(ToolError::new(exit::NOINPUT, format!("Couldn't read {path}: {e}"))),
-    }
+    read(Path::new(path)).map_err(|error| {
+        let reason = match error.is_missing() {
+            true => "No such file or directory".to_owned(),
+            false => error.cause.to_string(),
+        };
+        ToolError::new(exit::NOINPUT, format!("Couldn't read {path}: {reason}"))
+    })
+}
+
+/// XML from the command line, as it would be read from a file.
+///
+/// # Errors
+/// If it has a document type that cannot be left out.
+pub(crate) fn argument(text: &str) -> Result<String, ToolError> {
+    text_base::without_doctype(text.trim_start_matches('\u{feff}').to_owned())
+        .map_err(|e| ToolError::new(exit::DATAERR, format!("Couldn't parse input XML: {e}")))
 }
 
 /// Parses `text` as XML.
@@ -76,7 +88,7 @@ pub fn given_text(given: &Given) -> Result<Option<String>, ToolError> {
         return read_text(path).map(Some);
     }
     if let Some(text) = given.get("xml-text") {
-        return Ok(Some(text.to_string()));
+        return argument(text).map(Some);
     }
     if given.has("xml-pipe") {
         return read_text("-").map(Some);

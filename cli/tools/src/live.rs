@@ -76,7 +76,7 @@ impl LiveCib {
 /// Leaves out warnings that the CIB before the change already had.
 fn leave_out_known(warnings: &mut Vec<String>, before: &Doc) {
     let known = cib_model::without_effect(before.root(), None);
-    warnings.retain(|text| !known.contains(text));
+    *warnings = crate::messages::added(&known, std::mem::take(warnings));
 }
 
 /// The settings in the XML of an operation that have no effect, each with the reason.
@@ -204,5 +204,15 @@ mod tests {
         leave_out_known(&mut warnings, &before);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("no-such-option in the cluster options"), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_request_that_is_too_large_is_not_a_lost_connection() {
+        let reason = "the request has 40000000 bytes".to_owned();
+        let error = failed(Error::Failed { code: crm_api::exit::DATAERR, reason: reason.clone() });
+        assert_eq!(
+            (error.kind, error.exit_code(), error.detail),
+            (ErrorKind::TooLarge, 65, reason)
+        );
     }
 }

@@ -3,14 +3,17 @@
 //! A tool describes its results once, through [`Out`]. As text, they are printed as nested lists;
 //! as XML, they are collected in `pacemaker-result`, which ends with the exit status.
 
+use std::borrow::Cow;
 use std::io::Write;
 
 use cib_xml::{escape_text, open_tag};
+use text_base::{escaped, single_line};
 
 use crate::args::{Given, quoted};
 use crate::error::ToolError;
 use crate::exit::exit_text;
 use crate::html::Page;
+use crate::print::for_stdout;
 
 /// The version of the XML schema that the results follow.
 pub const API_VERSION: &str = "2.38";
@@ -247,8 +250,23 @@ impl Out {
         matches!(self.format, Format::Text | Format::Html)
     }
 
-    /// Prints text as it is; nothing in XML mode.
+    /// Prints data, which is only escaped for a terminal; nothing in XML mode.
     pub fn print(&mut self, text: &str) {
+        self.print_with_controls(&self.data(text));
+    }
+
+    /// Prints a line with nothing but a value, for scripts.
+    pub(crate) fn value(&mut self, value: &str) {
+        self.print(value);
+        self.print("\n");
+    }
+
+    fn data<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if self.has_file() { Cow::Borrowed(text) } else { for_stdout(text) }
+    }
+
+    /// Prints text with the tool's own control sequences.
+    pub(crate) fn print_with_controls(&mut self, text: &str) {
         if self.is_text() {
             self.buffer.push_str(text);
             self.spaced = true;
@@ -262,7 +280,7 @@ impl Out {
                 self.buffer.extend(std::iter::repeat_n("  ", self.lists));
                 self.buffer.push_str("* ");
             }
-            self.buffer.push_str(text);
+            self.buffer.push_str(&single_line(text));
             self.buffer.push('\n');
             self.spaced = true;
         }
@@ -271,7 +289,7 @@ impl Out {
     /// Prints a line that is not part of a list.
     pub fn line(&mut self, text: &str) {
         if self.is_text() {
-            self.buffer.push_str(text);
+            self.buffer.push_str(&escaped(text));
             self.buffer.push('\n');
             self.spaced = true;
         }
@@ -432,6 +450,7 @@ impl Out {
     pub fn finish(&mut self, code: i32) -> i32 {
         if self.format == Format::Xml {
             let result = self.result(code).to_text();
+            let result = self.data(&result);
             self.buffer.push_str(&result);
         }
         if self.format == Format::Html {

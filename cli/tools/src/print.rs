@@ -2,21 +2,41 @@
 //!
 //! That does not interrupt a command: further output is discarded, and the command runs to its end.
 //! Commands that print indefinitely check [`reader_is_gone`].
+//!
+//! Values and the output of agents may contain control characters, so these are escaped here.
 
+use std::borrow::Cow;
 use std::fmt::Arguments;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use text_base::escaped;
 
 static GONE: AtomicBool = AtomicBool::new(false);
 static FAILED: AtomicBool = AtomicBool::new(false);
 
 /// Writes to standard output, without buffering.
 pub fn print(text: Arguments<'_>) {
+    print_with_controls(&escaped(&text.to_string()));
+}
+
+/// Writes XML or a single value, which a program has to get unchanged.
+pub fn print_data(text: &str) {
+    print_with_controls(&for_stdout(text));
+}
+
+/// Data as it is written to standard output: escaped only for a terminal.
+pub(crate) fn for_stdout(text: &str) -> Cow<'_, str> {
+    if std::io::stdout().is_terminal() { escaped(text) } else { Cow::Borrowed(text) }
+}
+
+/// Writes the program's own control sequences.
+pub fn print_with_controls(text: &str) {
     if reader_is_gone() {
         return;
     }
     let mut out = std::io::stdout().lock();
-    let Err(error) = out.write_fmt(text).and_then(|()| out.flush()) else { return };
+    let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush()) else { return };
     GONE.store(true, Ordering::Relaxed);
     if error.kind() != ErrorKind::BrokenPipe {
         FAILED.store(true, Ordering::Relaxed);
@@ -27,7 +47,7 @@ pub fn print(text: Arguments<'_>) {
 /// Writes to standard error, in one piece: other programs may write there at the same time. A failure cannot
 /// be reported to anybody.
 pub fn complain(text: Arguments<'_>) {
-    let _ = std::io::stderr().lock().write_all(text.to_string().as_bytes());
+    let _ = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
 }
 
 /// Whether standard output has been closed.

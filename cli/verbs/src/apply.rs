@@ -10,12 +10,14 @@ use cli_operator::change::with_file;
 use cli_operator::edit::{delete, difference, refusal};
 use cli_operator::resource::placement::end_of;
 use cli_operator::{disruption, text};
+use cli_tools::exit;
 
 use crate::agent_state::AgentState;
 use crate::cib::{parse, read};
 use crate::outcome::{DECLINED, OUTSTANDING};
 use crate::preview::{Outcome, Preview};
 use crate::session::Session;
+use crate::with_status;
 
 /// Replaces the sections of the configuration that the file contains; all others are left as they
 /// are, and so is the state of resource agents. Exit status: 0 applied or already up to date, 10 changes pending (dry run), 11 declined.
@@ -49,8 +51,9 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let file = read(&args.file)?;
     let before = session.cib()?;
     let after = match file.trim_start().starts_with('<') {
-        true => with_file(&before, &parse(&args.file, &file)?),
-        false => text::parse(&before, &file),
+        true => with_file(&before, &parse(&args.file, &file)?)
+            .map_err(|error| with_status(error, exit::DATAERR)),
+        false => text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG)),
     };
     let after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
     restore(session, &before, after, &args.asking, &args.agent_state)
@@ -102,7 +105,9 @@ fn preview_and_change(
         return Ok(0);
     }
     let wrong = cli_operator::change::schema_problems(after);
-    ensure!(wrong.is_empty(), "nothing was changed: {}", wrong.join("; "));
+    if !wrong.is_empty() {
+        return Err(refusal(exit::CONFIG, format!("nothing was changed: {}", wrong.join("; "))));
+    }
     session.check(before, Some(after))?;
     if asking.dry_run {
         preview.tell(session.json);

@@ -1,6 +1,5 @@
 //! `systole cib`: view, edit, compare and replace the CIB.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
@@ -9,6 +8,9 @@ use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, Style};
 use clap::Subcommand;
 use cli_operator::change;
+use cli_operator::edit::refusal;
+use cli_tools::exit;
+use cli_tools::print::print_data;
 use serde_json::{Value, json};
 
 use crate::agent_state::AgentState;
@@ -162,7 +164,7 @@ fn show(
             _ => print_json(&all),
         }
     } else {
-        found.iter().for_each(|node| out!("{}", node.to_xml(Style::Pretty)));
+        found.iter().for_each(|node| print_data(&node.to_xml(Style::Pretty)));
     }
     Ok(())
 }
@@ -194,7 +196,7 @@ fn diff(old: &Path, new: anyhow::Result<Doc>, json: bool) -> anyhow::Result<()> 
     if json {
         print_json(&patchset.as_ref().map(|patchset| as_json(patchset.root())));
     } else if let Some(patchset) = patchset {
-        out!("{}", patchset.root().to_xml(Style::Pretty));
+        print_data(&patchset.root().to_xml(Style::Pretty));
     }
     Ok(())
 }
@@ -227,18 +229,14 @@ fn edit(session: &mut Session) -> anyhow::Result<()> {
 
 /// The text of a file; `-` is standard input.
 pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
-    if file.as_os_str() != "-" {
-        let what = || format!("cannot read {}", file.display());
-        return cli_tools::input::read_file(file).with_context(what);
-    }
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text).context("cannot read standard input")?;
-    Ok(text)
+    Ok(cli_tools::input::read(file)?)
 }
 
 /// Refuses malformed XML here already, with its position.
 pub(crate) fn parse(file: &Path, text: &str) -> anyhow::Result<Doc> {
-    Doc::parse(text).with_context(|| format!("{} is not a CIB", file.display()))
+    let refused =
+        |error| refusal(exit::DATAERR, format!("{} is not a CIB: {error}", file.display()));
+    Doc::parse(text).map_err(refused)
 }
 
 /// A CIB in a file; `-` is standard input.

@@ -68,7 +68,7 @@ pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32
     let before = session.cib()?;
     let draft = Draft::new(".txt", &format!("{HEAD}{}", text::print(&before)))?;
     let result = loop {
-        let edited = draft.edit().and_then(|()| Ok(std::fs::read_to_string(draft.path())?));
+        let edited = draft.edit().and_then(|()| crate::cib::read(draft.path()));
         let after = edited
             .map_err(|error| (error, false))
             .and_then(|new| text::parse(&before, &new).map_err(|error| (error, true)));

@@ -147,7 +147,7 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
         print_json(&as_json(cib.root()));
     } else {
         found.steps.iter().for_each(|step| complain!("next step: {step}"));
-        outln!("{}", cib.root().to_xml(Style::Pretty));
+        cli_tools::print::print_data(&(cib.root().to_xml(Style::Pretty) + "\n"));
     }
     Ok(())
 }

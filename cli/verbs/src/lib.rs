@@ -442,10 +442,20 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
         noun => connected(noun, &options),
     };
     let status = result.unwrap_or_else(|error| {
-        let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
-        fail(&text_of(&error), code.unwrap_or(crm_api::exit::ERROR), cli.json)
+        fail(&text_of(&error), status_of(&error).unwrap_or(crm_api::exit::ERROR), cli.json)
     });
     Ok(cli_tools::print::exit_status(status))
+}
+
+/// The exit status that an error asks for.
+fn status_of(error: &anyhow::Error) -> Option<i32> {
+    let unreadable = || error.is::<text_files::Error>().then_some(crm_api::exit::DATAERR);
+    error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code).or_else(unreadable)
+}
+
+/// Gives an error this exit status, unless it has one.
+fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
+    cli_operator::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
 }
 
 /// An error with its causes. Some say themselves what has caused them.
@@ -572,7 +582,8 @@ fn print_pairs(json: bool, pairs: Vec<(String, String)>) {
         value: String,
     }
     let pairs: Vec<Pair> = pairs.into_iter().map(|(name, value)| Pair { name, value }).collect();
-    print_list(json, &pairs, |pair| format!("{}={}", pair.name, pair.value));
+    let line = |pair: &Pair| format!("{}={}", pair.name, pair.value);
+    print_list(json, &pairs, |pair| text_base::single_line(&line(pair)).into_owned());
 }
 
 fn print_json(value: &impl serde::Serialize) {

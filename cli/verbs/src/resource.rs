@@ -350,7 +350,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let found = find(&cib, &id)?;
             match session.json {
                 true => print_json(&crate::cib::as_json(found)),
-                false => out!("{}", found.to_xml(Style::Pretty)),
+                false => cli_tools::print::print_data(&found.to_xml(Style::Pretty)),
             }
             Ok(())
         }

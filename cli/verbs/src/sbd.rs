@@ -107,7 +107,7 @@ impl Args {
 
 pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
     let disks = match args.devices.is_empty() {
-        true => configured_disks(),
+        true => configured_disks()?,
         false => args.devices,
     };
     ensure!(

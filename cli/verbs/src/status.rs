@@ -52,7 +52,7 @@ fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
     loop {
         if !session.json {
             // Clear the screen and go to its top (ECMA-48, ED and CUP).
-            out!("\x1b[2J\x1b[H");
+            cli_tools::print::print_with_controls("\x1b[2J\x1b[H");
         }
         show(session)?;
         if cli_tools::print::reader_is_gone() {

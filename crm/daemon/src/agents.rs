@@ -321,7 +321,8 @@ fn cannot_be_executed(error: &std::io::Error) -> bool {
 /// The last reason that the agent has given (OCF 1.1, "Exit reasons").
 fn exit_reason(stderr: &str) -> String {
     let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix(EXIT_REASON_PREFIX));
-    reasons.next_back().unwrap_or_default().trim().to_owned()
+    let reason = reasons.next_back().unwrap_or_default().trim();
+    text_base::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
 }
 
 async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<()>) -> Outcome {
@@ -349,6 +350,8 @@ mod tests {
     fn the_last_exit_reason_counts() {
         assert_eq!(exit_reason("x\nocf-exit-reason:a\nocf-exit-reason:b c\ny\n"), "b c");
         assert_eq!(exit_reason("nothing"), "");
+        let long = format!("ocf-exit-reason:{}", "x".repeat(100_000));
+        assert_eq!(exit_reason(&long).len(), cib_model::EXIT_REASON_MAX);
     }
 
     fn operation(provider: &str, name: &str) -> Operation {

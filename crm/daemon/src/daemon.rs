@@ -199,7 +199,7 @@ impl Daemon {
             )
         })?;
         let prepared = Ring::prepare(&options)?;
-        let mut environment = environment::read();
+        let mut environment = environment::read()?;
         log.configure(prepared.logging(), &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
         watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), prepared.watchdog());

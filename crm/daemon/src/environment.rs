@@ -1,28 +1,20 @@
 //! The local settings of this node: the environment file.
 
-use std::fs;
-use std::io::ErrorKind;
-
-use crm_settings::environment::{Environment, FILES, VARIABLES};
-use tracing::warn;
+use crm_settings::environment::{Environment, VARIABLES};
 
 /// Reads the environment files. What the process was started with takes precedence: systemd gives
 /// it the same files, and somebody who starts it by hand may want something else.
-pub(crate) fn read() -> Environment {
-    let mut environment = Environment::default();
-    for file in FILES {
-        match fs::read_to_string(file) {
-            Ok(text) => environment.read(&text),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => warn!("{file} is ignored: {error}"),
-        }
-    }
+///
+/// # Errors
+/// If a file exists and cannot be read: it may configure SBD, on which the other nodes rely.
+pub(crate) fn read() -> Result<Environment, text_files::Error> {
+    let mut environment = Environment::from_files(text_files::read_optional)?;
     for variable in VARIABLES {
         if let Ok(value) = std::env::var(variable.name) {
             environment.set(variable.name, &value);
         }
     }
-    environment
+    Ok(environment)
 }
 
 /// Whether this node joins in standby; `None` to leave that as it is.

@@ -131,7 +131,7 @@ async fn call(
         Some(code) => {
             let said = [&ended.stderr, &ended.stdout].map(|text| complaints::masked(secrets, text));
             let reason = match said.iter().find_map(|text| complaint(text)) {
-                Some(line) => line.to_owned(),
+                Some(line) => text_base::shortened(line, cib_model::EXIT_REASON_MAX).into_owned(),
                 None => format!("{agent} ended with code {code}"),
             };
             complaints::log_device(

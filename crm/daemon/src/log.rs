@@ -23,6 +23,7 @@ use crm_api::NodeLog;
 use crm_settings::environment::Environment;
 use membership_conf::{Logging, Timestamp};
 use nix::syslog::{Facility, LogFlags, Priority, Severity, openlog, syslog};
+use text_base::{shortened, single_line};
 use tracing::{Event, Level, Metadata, Subscriber, info, warn};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
@@ -39,6 +40,9 @@ use crate::clock::wall_ms;
 /// How long an exiting daemon waits for unwritten lines, and how often it looks.
 const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// The longest message, in bytes.
+const MESSAGE_MAX: usize = 16 << 10;
 
 /// The log of this process; clones refer to the same one.
 #[derive(Clone)]
@@ -172,11 +176,12 @@ impl<S: Subscriber> Layer<S> for Log {
         let level = metadata.level();
         let mut text = format!("{}{level:>5} ", time(places.timestamp));
         let start = text.len();
-        let mut fields = Fields::new(&mut text);
+        let mut message = String::new();
+        let mut fields = Fields::new(&mut message);
         event.record(&mut fields);
         let mut fields = fields.finish();
         fields.push(subsystem(metadata.target()));
-        text.push('\n');
+        text.extend([&*as_line(&message), "\n"]);
         let facility = places.syslog(metadata);
         let line = Arc::new(Line {
             at_ms: wall_ms(),
@@ -199,6 +204,12 @@ impl<S: Subscriber> Layer<S> for Log {
         }
         places.files(metadata).for_each(|file| file.output.push(&line));
     }
+}
+
+/// A message as one line of limited length. It may quote a value or an agent, which must not be able to
+/// forge another entry.
+fn as_line(message: &str) -> String {
+    single_line(&shortened(message, MESSAGE_MAX)).into_owned()
 }
 
 /// The time, with a space after it.
@@ -235,5 +246,11 @@ mod tests {
         assert_eq!(form(Timestamp::Off), "");
         assert_eq!(form(Timestamp::Seconds), "0000-00-00T00:00:00Z ");
         assert_eq!(form(Timestamp::Milliseconds), "0000-00-00T00:00:00.000Z ");
+    }
+
+    #[test]
+    fn a_message_is_one_line_of_limited_length() {
+        assert_eq!(as_line("a is now b\r\n INFO c\u{9b}"), "a is now b\\r\\n INFO c\\u009b");
+        assert_eq!(as_line(&"x".repeat(1 << 20)).len(), MESSAGE_MAX);
     }
 }

@@ -24,7 +24,7 @@ thread_local! {
 /// ever, and the process would not end.
 pub(crate) fn abort_unless_contained(log: Log) {
     std::panic::set_hook(Box::new(move |info| {
-        error!("{}", for_log(info));
+        for_log(info).lines().for_each(|line| error!("{line}"));
         if !CONTAINED.get() {
             log.finish();
             std::process::abort();

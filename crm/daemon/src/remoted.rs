@@ -93,7 +93,7 @@ struct Daemon {
 impl Daemon {
     async fn start(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<Daemon> {
         let lock = lock::take_run_dir(&options.run_dir)?;
-        let environment = environment::read();
+        let environment = environment::read()?;
         log.configure(&Logging::default(), &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
         for name in ["PCMK_node_action_limit", "PCMK_fail_fast"] {

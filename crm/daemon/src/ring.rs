@@ -94,8 +94,8 @@ impl Ring {
     /// Reads `corosync.conf`, identifies this node in it, and begins a new incarnation of the node.
     pub(crate) fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         let path = options.config.display().to_string();
-        let text = std::fs::read_to_string(&options.config).with_context(|| {
-            format!("cannot read {path}; write it, or name another one with --config")
+        let text = text_files::read(&options.config).map_err(|error| {
+            anyhow::anyhow!(error.or_create("write it, or name another one with --config"))
         })?;
         let mut config = membership_conf::parse_named(&path, &text)?;
         if options.on_corosync {

@@ -29,7 +29,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
     let runtime = runtime()?;
     let result = runtime.block_on(async {
         let mut signals = Signals::catch().context("cannot catch signals")?;
-        let mut environment = environment::read();
+        let mut environment = environment::read()?;
         if !paths.is_empty() {
             let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
             environment.set("SBD_DEVICE", &names.join(";"));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cib_model::parse_bool;
+use text_base::Lookalike;
 
 /// Where the files are, by distribution; those that exist are read in this order, and the last
 /// value of a name counts.
@@ -239,11 +240,27 @@ pub const VARIABLES: &[Variable] = &[
 pub struct Environment(BTreeMap<String, String>);
 
 impl Environment {
+    /// The variables in [`FILES`]. `read` returns the text of a file, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// That of the first file that cannot be read. Without it, the node might run without its SBD.
+    pub fn from_files<E>(
+        read: impl Fn(&'static str) -> Result<Option<String>, E>,
+    ) -> Result<Environment, E> {
+        let mut environment = Environment::default();
+        for file in FILES {
+            environment.read(&read(file)?.unwrap_or_default());
+        }
+        Ok(environment)
+    }
+
     /// Takes the lines of a file in. Lines that are not assignments are skipped, as by systemd.
     pub fn read(&mut self, text: &str) {
         for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
             let Some((name, value)) = line.split_once('=') else { continue };
-            let name = name.strip_prefix("export ").unwrap_or(name).trim();
+            let exported =
+                name.strip_prefix("export").filter(|n| n.starts_with(char::is_whitespace));
+            let name = exported.unwrap_or(name).trim();
             let value = value.trim();
             let quoted = ['"', '\''].iter().find_map(|q| value.strip_prefix(*q)?.split(*q).next());
             self.set(name, quoted.unwrap_or(value));
@@ -280,6 +297,19 @@ impl Environment {
         let mut found = Vec::new();
         for (name, value) in &self.0 {
             let known = VARIABLES.iter().find(|v| v.name == name);
+            let odd_name = Lookalike::in_name(name);
+            if let Some(odd) = odd_name.filter(|_| name.contains("PCMK_") || name.contains("SBD_"))
+            {
+                found.push(format!(
+                    "{name} in the environment file has no effect: its name contains {odd}"
+                ));
+                continue;
+            }
+            if let Some(odd) = known.and_then(|_| Lookalike::in_value(value)) {
+                let remedy = odd.remedy();
+                found.push(format!("{name} in the environment file contains {odd}; {remedy}"));
+                continue;
+            }
             let why = match known {
                 Some(v) if v.default.is_some_and(|d| d.eq_ignore_ascii_case(value)) => continue,
                 Some(Variable { idle: None, values, .. }) => {
@@ -375,5 +405,24 @@ mod tests {
             assert!(told.starts_with(&format!("{name}={bad} ")) && told.contains(wanted), "{told}");
             assert_eq!(found.word(name), None);
         }
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_not_skipped() {
+        let text = |file: &str| (file == "/etc/default/sbd").then(|| "SBD_DEVICE=/a".to_owned());
+        let found = Environment::from_files(|file| Ok::<_, ()>(text(file))).unwrap();
+        assert_eq!(found.get("SBD_DEVICE"), Some("/a"));
+        let failed = Environment::from_files(|file| text(file).map_or(Ok(None), |_| Err(file)));
+        assert_eq!(failed, Err("/etc/default/sbd"));
+    }
+
+    #[test]
+    fn pasted_characters_are_named() {
+        let mut found = Environment::default();
+        found.read("export\u{a0}PCMK_debug=yes\nSBD_DEVICE=“/a”\n\u{200b}SBD_WATCHDOG_DEV=/b");
+        assert!(found.is_on("PCMK_debug"));
+        let [quote, name] = &found.without_effect()[..] else { panic!("both have to be named") };
+        assert!(quote.starts_with("SBD_DEVICE ") && quote.contains("typographic quote"), "{quote}");
+        assert!(name.ends_with("its name contains an invisible character (U+200B)"), "{name}");
     }
 }

@@ -219,7 +219,10 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         print(&metadata(name));
         return Ok(SUCCESS);
     }
-    let disks = options.get("devices").map_or_else(configured_disks, |list| disks_named(list));
+    let disks = match options.get("devices") {
+        Some(list) => disks_named(list),
+        None => configured_disks().map_err(|error| error.to_string())?,
+    };
     if disks.is_empty() {
         return Err("no disk is given: set 'devices', or SBD_DEVICE in /etc/default/sbd".to_owned());
     }

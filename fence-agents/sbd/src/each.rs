@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crm_settings::environment::{Environment, FILES};
+use crm_settings::environment::Environment;
 
 use crate::disk::Error;
 
@@ -22,11 +22,12 @@ pub fn disks_named(list: &str) -> Vec<PathBuf> {
 }
 
 /// The disks of this node, from its environment files.
-pub fn configured_disks() -> Vec<PathBuf> {
-    let mut environment = Environment::default();
-    let texts = FILES.iter().filter_map(|file| std::fs::read_to_string(file).ok());
-    texts.for_each(|text| environment.read(&text));
-    disks_named(environment.get("SBD_DEVICE").unwrap_or_default())
+///
+/// # Errors
+/// If one of them cannot be read.
+pub fn configured_disks() -> Result<Vec<PathBuf>, text_files::Error> {
+    let environment = Environment::from_files(text_files::read_optional)?;
+    Ok(disks_named(environment.get("SBD_DEVICE").unwrap_or_default()))
 }
 
 /// Does some work on all disks at once. One that hangs costs no more than the time limit. The results

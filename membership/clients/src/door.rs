@@ -129,10 +129,10 @@ fn look_up(
 /// What the files of a folder list.
 fn in_folder(folder: &Path) -> Vec<Listed> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let read = |path: PathBuf| match fs::read_to_string(&path) {
+    let read = |path: PathBuf| match text_files::read(path) {
         Ok(text) => listed_in(&text),
         Err(error) => {
-            warn!("cannot read {}, so whom it lists may not connect: {error}", path.display());
+            warn!("{error}; the users that it lists may not connect");
             Vec::new()
         }
     };

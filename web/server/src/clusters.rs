@@ -9,8 +9,8 @@ mod list;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use anyhow::Context;
 use cli_operator::status::Status;
@@ -58,7 +58,7 @@ impl Clusters {
     pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Clusters> {
         let Some(path) = path else { return Ok(Clusters::default()) };
         let failed = || format!("cannot use the list of clusters in {}", path.display());
-        let entries = list::parse(&fs::read_to_string(path).with_context(failed)?);
+        let entries = list::parse(&text_files::read(path).with_context(failed)?);
         let all = entries.with_context(failed)?.into_iter();
         Ok(Clusters(all.map(|entry| Other { entry, known: Mutex::default() }).collect()))
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cib_model::{Attrs, ResourceKind, RuleInput};
 use crm_scheduler::overview::RscView;
+use text_base::{escaped, shortened};
 
 use super::{Work, agent_name, usage};
 use crate::agents::Agent;
@@ -289,9 +290,11 @@ impl Call {
         let Call { class, provider, kind, .. } = self;
         let text = exit::exit_text(code);
         let execution_text = crate::show::status_text(Some(execution));
+        let (stdout, stderr) = (&*escaped(stdout), &*escaped(stderr));
         let mut last_first = stderr.lines().rev();
         let reason = last_first.find_map(|l| l.split_once("ocf-exit-reason:"));
-        let reason = reason.map(|(_, reason)| reason.trim());
+        let reason = reason.map(|(_, reason)| shortened(reason.trim(), cib_model::EXIT_REASON_MAX));
+        let reason = reason.as_deref();
         let about = self.resource.as_ref().map_or(String::new(), |r| format!(" for {r}"));
         let colon = provider.as_ref().map_or(String::new(), |p| format!(":{p}"));
         let agent = format!("{class}{colon}:{kind}");

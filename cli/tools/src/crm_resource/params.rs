@@ -77,7 +77,7 @@ pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     };
     match value {
         Some(value) => {
-            out.line(&value);
+            out.value(&value);
             let item = Element::new("item").attr("name", &name).text(value);
             let list = Element::new("list").attr("name", "attributes").attr("count", 1);
             out.xml(list.child(item));
@@ -97,7 +97,7 @@ fn property(work: &Work<'_>, at: usize, name: &str) -> Option<String> {
 pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let name = work.given.get("get-property").unwrap_or_default();
     if let Some(value) = property(work, work.rsc()?, name) {
-        out.line(&value);
+        out.value(&value);
         let list = Element::new("list").attr("name", "Properties").attr("count", 1);
         out.xml(list.child(Element::new("item").attr("name", name).text(value)));
     }

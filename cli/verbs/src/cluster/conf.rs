@@ -5,6 +5,8 @@ use std::fmt::Write;
 use std::ops::Range;
 
 use anyhow::{Context, bail, ensure};
+use cli_operator::edit::refusal;
+use cli_tools::exit;
 use membership_conf::{Config, Node, parse_named};
 
 use super::host;
@@ -30,6 +32,9 @@ impl std::str::FromStr for NewNode {
             good(name) && addresses.iter().all(|address| good(address)),
             "'{text}' is not of the form NAME=ADDRESS[,ADDRESS…], with an address for each link"
         );
+        // ssh and scp would take it for an option.
+        let is_option = name.starts_with('-') || addresses.iter().any(|a| a.starts_with('-'));
+        ensure!(!is_option, "'{text}': a name or an address cannot begin with '-'");
         Ok(NewNode { name: name.to_owned(), addresses, votes_only: false })
     }
 }
@@ -60,6 +65,7 @@ fn block(node: &NewNode, id: u32) -> String {
 /// # Errors
 /// What the reader of the file says about it.
 pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<String> {
+    check_value("the name of the cluster", cluster)?;
     let blocks: String = (1..).zip(nodes).map(|(id, node)| block(node, id)).collect();
     let two_node = if nodes.len() == 2 { TWO_NODE } else { "" };
     let text = format!(
@@ -70,6 +76,20 @@ pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<Strin
     );
     check(&text)?;
     Ok(text)
+}
+
+/// Refuses what would not be read back as one value: the file has no quoting.
+fn check_value(what: &str, value: &str) -> anyhow::Result<()> {
+    let is_special = |c: &char| c.is_control() || matches!(c, '{' | '}' | '\u{2028}' | '\u{2029}');
+    let problem = match value.chars().find(is_special) {
+        Some('{' | '}') => "contain '{' or '}'".to_owned(),
+        Some(c) => {
+            format!("contain a line break or another control character (U+{:04X})", u32::from(c))
+        }
+        None if value != value.trim() => "begin or end with a space".to_owned(),
+        None => return Ok(()),
+    };
+    Err(refusal(exit::USAGE, format!("{what} cannot {problem}")))
 }
 
 const TWO_NODE: &str = "    two_node: 1\n";
@@ -247,8 +267,10 @@ fn within(lines: &[&str], path: &str) -> Option<Range<usize>> {
 /// Sets an option where it stands, or else at the top of its section, which is added if it is missing.
 fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
     let DeviceOption { section: path, name, value } = option;
-    // They would change the structure of the file.
-    ensure!(!value.contains(['\n', '{', '}']), "the value of '{name}' cannot contain '{{' or '}}'");
+    let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
+    ensure!(name.chars().all(is_name), "{name:?} is not a name: use letters, digits, '_' and '-'");
+    check_value(&format!("the value of '{name}'"), value.trim())?;
+    let value = value.trim();
     let known: Vec<&str> = lines.iter().map(String::as_str).collect();
     let Some(section) = within(&known, path) else {
         let (around, own) = path.rsplit_once('.').context("the file has no section 'quorum'")?;
@@ -406,5 +428,21 @@ mod tests {
         let two = without_node(&three, &config, "c").unwrap();
         let quorum = parse_named("test", &two).unwrap().quorum;
         assert!(quorum.device.is_some() && !quorum.two_node, "{two}");
+    }
+
+    #[test]
+    fn no_value_can_become_a_setting_or_an_option_of_ssh() {
+        let nodes = ["a=192.0.2.1".parse().unwrap()];
+        for name in ["shop\ntoken: 1", "shop\r", "a\x1bb", "a\u{85}b", "shop {", " shop"] {
+            assert!(new_file(name, &nodes).is_err(), "{name:?}");
+        }
+        let file = new_file("Büro 1", &nodes).unwrap();
+        for (name, value) in [("exec_a\ntls", "x"), ("exec_a: b", "x"), ("exec_a", "x\ry")] {
+            let error = with_device(&file, &[DeviceOption::new(HEURISTICS, name, value)]);
+            assert!(error.unwrap_err().to_string().contains("exec_a"), "{name:?}");
+        }
+        for node in ["-oX", "-oX=192.0.2.1", "a=192.0.2.1,-oX"] {
+            assert!(node.parse::<NewNode>().is_err(), "{node}");
+        }
     }
 }

@@ -3,12 +3,15 @@
 use std::fs::File;
 use std::io::Write;
 use std::net::IpAddr;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use cli_operator::edit::refusal;
 use cli_operator::settings::CONF;
+use cli_tools::exit;
 use membership_conf::{Config, Node, parse_named};
 use serde::Serialize;
 
@@ -143,20 +146,28 @@ pub(super) fn belongs_to_a_cluster(file: &Path) -> bool {
 
 pub(super) fn read(file: &Path) -> anyhow::Result<(String, Config)> {
     let shown = file.display().to_string();
-    let text = std::fs::read_to_string(file)
-        .with_context(|| format!("cannot read {shown}; create it with 'systole cluster setup'"))?;
+    let text = text_files::read(file).map_err(|error| {
+        refusal(exit::DATAERR, error.or_create("create it with 'systole cluster setup'"))
+    })?;
     let config = parse_named(&shown, &text)?;
     Ok((text, config))
 }
 
 /// Replaces the file as a whole: it is the old or the new one at any moment.
-pub(super) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+pub(super) fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let what = || format!("cannot write {}", file.display());
+    // A symbolic link stays one.
+    let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let folder = file.parent().with_context(what)?;
     std::fs::create_dir_all(folder).with_context(what)?;
     let new = file.with_extension("conf.new");
     let mut out = File::create(&new).with_context(what)?;
-    out.write_all(text.as_bytes()).and_then(|()| out.sync_all()).with_context(what)?;
+    if let Ok(old) = file.metadata() {
+        // Only root may give a file away; others can still change it.
+        let _ = fchown(&out, Some(old.uid()), Some(old.gid()));
+        out.set_permissions(old.permissions()).with_context(what)?;
+    }
+    out.write_all(content.as_ref()).and_then(|()| out.sync_all()).with_context(what)?;
     std::fs::rename(&new, file).with_context(what)
 }
 
@@ -168,7 +179,7 @@ pub(super) fn change(
     let (text, config) = read(file)?;
     let text = edit(&text, &config)?;
     let new = parse_named(&file.display().to_string(), &text)?;
-    write(file, &text)?;
+    write(file, text_files::encode_for(file, &text))?;
     if json {
         // As a node that remains would tell it. None of these edits is one that needs a restart.
         let me = new.nodes.first().map(|node| node.id).unwrap_or_default();

@@ -12,7 +12,7 @@ use cli_operator::edit::{KINDS, pairs_of, unknown};
 use cli_operator::resource::{self, Place, find, resources};
 use cli_operator::status::view_of;
 use cli_operator::{change, settle};
-use crm_settings::environment::{Environment, FILES};
+use crm_settings::environment::Environment;
 
 use super::invitation::{Channel, Grant};
 use super::join;
@@ -201,11 +201,9 @@ fn forget(session: &Session, name: &str) -> anyhow::Result<()> {
 }
 
 /// The file with the key, as `PCMK_authkey_location` says.
-fn key_file() -> PathBuf {
-    let mut environment = Environment::default();
-    let files = FILES.iter().filter_map(|file| std::fs::read_to_string(file).ok());
-    files.for_each(|text| environment.read(&text));
-    environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into()
+fn key_file() -> anyhow::Result<PathBuf> {
+    let environment = Environment::from_files(text_files::read_optional)?;
+    Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
 }
 
 /// Waits until the new node has fetched the key. To change a file, nobody needs it.
@@ -214,7 +212,7 @@ fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Re
         return Ok(());
     }
     session.must_not_preview()?;
-    let file = key_file();
+    let file = key_file()?;
     let key = std::fs::read(&file).with_context(|| {
         format!(
             "cannot read the key for remote nodes, {0}. If there is none yet, create it with 'systole keygen \
@@ -233,7 +231,7 @@ pub(super) fn join(
     starts: bool,
     json: bool,
 ) -> anyhow::Result<()> {
-    let file = key_file();
+    let file = key_file()?;
     let key = grant.key.as_deref().context("the member has sent no key")?;
     let written =
         join::write_key(&file, key).with_context(|| format!("cannot write {}", file.display()));

@@ -302,7 +302,7 @@ fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
         tell!(json, "Logging in to {host}.");
         let out = if json { Stdio::null() } else { Stdio::inherit() };
         let mut ssh = Command::new("ssh");
-        let ssh = ssh.args([&host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
+        let ssh = ssh.args(["--", &host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
         let done = ssh.and_then(|mut ssh| {
             if let Some(mut stdin) = ssh.stdin.take() {
                 writeln!(stdin, "{token}")?;

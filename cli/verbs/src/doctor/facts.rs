@@ -13,8 +13,8 @@ use cli_operator::advice;
 use cli_tools::agents::Agent;
 use cli_tools::dates::Date;
 use crm_fencer::{Configuration, Device};
-use crm_settings::environment::{Environment, FILES};
-use fence_agents_sbd::configured_disks;
+use crm_settings::environment::Environment;
+use fence_agents_sbd::disks_named;
 use membership_conf::{Config, Node};
 
 use super::multipath::{has_key, separate_paths};
@@ -40,15 +40,21 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
     let has_daemon = session.is_ok();
     // Who asks may not be allowed to know, or it may be of another release.
     let info = session.and_then(|mut session| session.info());
+    let (environment, unreadable) = match Environment::from_files(text_files::read_optional) {
+        Ok(environment) => (environment, None),
+        Err(error) => (Environment::default(), Some(error.to_string())),
+    };
+    let disks = disks_named(environment.get("SBD_DEVICE").unwrap_or_default());
     let mut facts = Facts {
+        refused: unreadable.into_iter().collect(),
         clock: (probes.clock)(),
         has_daemon,
         running: info.ok().map(|info| info.version),
         others: others(),
         on_corosync: Path::new(ON_COROSYNC).exists(),
         let_in: let_in(),
-        watchdog: watchdog(),
-        disks: separate_paths(Path::new(SYS), configured_disks()),
+        watchdog: watchdog(&environment),
+        disks: separate_paths(Path::new(SYS), disks),
         has_multipathd: says("pidof", &["multipathd"]),
         space: FOLDERS.into_iter().filter_map(|folder| Some((folder, free(folder)?))).collect(),
         ..Facts::default()
@@ -69,11 +75,8 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
 
 fn read(conf: &Path) -> Result<Config, String> {
     let shown = conf.display().to_string();
-    let text = std::fs::read_to_string(conf).map_err(|error| {
-        format!(
-            "cannot read {shown}: {error}; run 'systole cluster setup' or 'systole cluster join'"
-        )
-    })?;
+    let remedy = "run 'systole cluster setup' or 'systole cluster join'";
+    let text = text_files::read(conf).map_err(|error| error.or_create(remedy))?;
     membership_conf::parse_named(&shown, &text).map_err(|errors| errors.to_string())
 }
 
@@ -214,13 +217,10 @@ fn let_in() -> Option<bool> {
 }
 
 /// The watchdog that SBD's settings name.
-fn watchdog() -> Option<Watchdog> {
+fn watchdog(environment: &Environment) -> Option<Watchdog> {
     if !says("systemctl", &["is-enabled", "sbd.service"]) {
         return None;
     }
-    let mut environment = Environment::default();
-    let files = FILES.iter().filter_map(|file| std::fs::read_to_string(file).ok());
-    files.for_each(|text| environment.read(&text));
     let default = environment.get("SBD_DEVICE").map(|_| "/dev/watchdog");
     look_at(environment.get("SBD_WATCHDOG_DEV").or(default)?)
 }

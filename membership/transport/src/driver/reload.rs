@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -121,7 +121,7 @@ impl Reader {
         let name = self.file.display().to_string();
         let found = match text {
             Some(text) => text.to_owned(),
-            None => std::fs::read_to_string(&self.file).map_err(|e| format!("{name}: {e}"))?,
+            None => text_files::read(&self.file).map_err(|e| e.to_string())?,
         };
         let config = parse_named(&name, &found).map_err(|errors| errors.to_string())?;
         let mut changes = changes(&self.running, &config, self.me).map_err(|fixed| {
@@ -169,7 +169,9 @@ impl Reader {
         }
         let mut new_files = Vec::new();
         if let Some(text) = &proposal.text {
-            new_files.push(NewFile::write(&self.file, text.as_bytes(), 0o644)?);
+            let mode = std::fs::metadata(&self.file).map_or(0o644, |old| old.mode() & 0o777);
+            let bytes = text_files::encode_for(&self.file, text);
+            new_files.push(NewFile::write(&self.file, &bytes, mode)?);
         }
         if let Some(key) = key {
             let path = keyfile::path_of(&read.config);
@@ -352,7 +354,7 @@ impl Driver {
         let Ok(reader) = self.reader() else { return };
         self.read_apart(move || {
             let read = || {
-                let text = std::fs::read_to_string(&reader.file).map_err(|e| e.to_string())?;
+                let text = text_files::read(&reader.file).map_err(|e| e.to_string())?;
                 let read = reader.read(Some(&text), None)?;
                 let aligns = read.changes.is_empty();
                 let text = Some(text).filter(|_| aligns);

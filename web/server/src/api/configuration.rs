@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, header};
 use cib_xml::{Doc, Style};
@@ -43,10 +44,10 @@ pub(crate) async fn replace(
     State(app): State<App>,
     user: User,
     restoring: Restoring,
-    text: String,
+    body: Bytes,
 ) -> Answer {
     change::restore(&app, &user, restoring, move |_, cib| {
-        preview::with_file(cib, &Doc::parse(&text)?)
+        preview::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
     })
     .await
 }

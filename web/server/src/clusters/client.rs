@@ -1,7 +1,5 @@
 //! Requests to the web servers of another cluster.
 
-use std::fs;
-
 use anyhow::Context;
 use cli_operator::status::Status;
 use ureq::{Agent, Error};
@@ -25,8 +23,8 @@ impl Client {
     /// Reads the token and the certificates, which may have been replaced since the last request.
     pub(super) fn new(entry: &Entry) -> anyhow::Result<Client> {
         let path = entry.token_file.display();
-        let token = fs::read_to_string(&entry.token_file)
-            .with_context(|| format!("cannot read the token in {path}"))?;
+        let token = text_files::read(&entry.token_file).map_err(|error| error.cause);
+        let token = token.with_context(|| format!("cannot read the token in {path}"))?;
         let trusted = entry.ca_file.as_deref().map(requests::certificates).transpose()?;
         let agent = requests::agent(&trusted.unwrap_or_default());
         Ok(Client { agent, login: format!("Bearer {}", token.trim()) })

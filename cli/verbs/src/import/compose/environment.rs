@@ -62,6 +62,8 @@ impl Service {
             }
             let text = file::read(Path::new(&path)).map_err(Fatal)?;
             project.variables.spend(text.len()).map_err(Fatal)?;
+            // Container engines cannot read UTF-16, which has zero bytes.
+            are_literal &= !std::fs::read(&path).is_ok_and(|bytes| bytes.contains(&0));
             let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
             if is_raw {
                 values.extend(lines.map(str::to_owned));
