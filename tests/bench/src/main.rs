@@ -15,6 +15,7 @@ mod installed;
 mod nodes;
 mod pacemaker;
 mod policy;
+mod previews;
 mod remotes;
 mod report;
 mod stack;
@@ -45,6 +46,8 @@ enum Verb {
     Nodes(nodes::Args),
     /// Speed and memory of the policy engine
     Policy(policy::Args),
+    /// Time to preview the change of one resource, by the size of the CIB
+    Previews(previews::Args),
     /// Many remote nodes, and the loss of a cluster node that is connected to some. Needs root
     Remotes(remotes::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
@@ -61,6 +64,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Headline(args) => headline::run(&args),
         Verb::Nodes(args) => nodes::run(&args),
         Verb::Policy(args) => policy::run(&args),
+        Verb::Previews(args) => previews::run(&args),
         Verb::Remotes(args) => remotes::run(&args),
         Verb::Tools(args) => tools::run(&args),
     }

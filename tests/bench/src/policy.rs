@@ -5,7 +5,7 @@
 //! Pacemaker's `crm_simulate` does the same work in between, as the baseline.
 
 pub(crate) mod shape;
-mod usage;
+pub(crate) mod usage;
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
