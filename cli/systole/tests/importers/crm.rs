@@ -80,7 +80,8 @@ pub(crate) fn script(random: &mut Random) -> String {
     for statement in RESOURCES.into_iter().chain(others).chain([RESOURCES[0], "commit"]) {
         script += &wrapped(random, statement);
     }
+    // No member of a set of two is cloned: crmsh would turn the set into a pair and lose its options, unlike the import.
     let call = "END\n«sudo ¦»crm -F configure «primitive d ocf:pacemaker:Dummy params fake=«\"$TEXT\"¦'\"x\"'¦'a\\b'»¦\
-                clone copies «a¦c»¦monitor c 20s:40s¦location l3 a rule -inf: '#uname' eq node2»« >/dev/null¦»\n";
+                clone copies «g¦shop»¦monitor c 20s:40s¦location l3 a rule -inf: '#uname' eq node2»« >/dev/null¦»\n";
     script + &random.expand(call, &[])
 }
