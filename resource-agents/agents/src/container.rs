@@ -2,8 +2,9 @@
 
 mod api;
 mod command;
+mod scopes;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
@@ -105,6 +106,14 @@ pub(crate) const METADATA: Metadata = Metadata {
              failed if its exit code is not 0.",
         )
         .reloadable(),
+        Parameter::new(
+            "drop_in_dependency",
+            Kind::Boolean,
+            Some("false"),
+            "Stop after the cluster at shutdown",
+            "Order the container's systemd scopes before the cluster daemon, so that a shutdown \
+             of the host does not kill the container before the cluster has stopped it.",
+        ),
     ],
     actions: &[
         Action::new("start", 90),
@@ -126,6 +135,7 @@ struct Config {
     ports: Vec<String>,
     allow_pull: bool,
     reuse: bool,
+    drop_in_dependency: bool,
     stop_timeout: Duration,
     monitor_cmd: Option<String>,
     runtime: String,
@@ -141,13 +151,39 @@ enum State {
     Running { pid: Option<i32> },
     /// It exists but is not running; `status` is the runtime's word for it.
     Ended { status: String, exit_code: i64 },
+    /// Podman does not call it running, but it may have processes: it is paused or stopping, say.
+    Unsettled { status: String },
 }
 
 impl State {
-    fn is_running(&self) -> bool {
-        matches!(self, State::Running { .. })
+    /// The state of a container that the runtime does not report as running.
+    fn not_running(status: &str, exit_code: i64) -> State {
+        match status.to_ascii_lowercase().as_str() {
+            "exited" | "stopped" | "dead" | "created" | "configured" | "initialized" => {
+                State::Ended { status: status.to_owned(), exit_code }
+            }
+            _ => State::Unsettled { status: status.to_owned() },
+        }
+    }
+
+    fn may_have_processes(&self) -> bool {
+        matches!(self, State::Running { .. } | State::Unsettled { .. })
     }
 }
+
+/// Whether an error message of Docker or Podman says that this container does not exist. Others, such
+/// as "no such file or directory" for the engine's socket, say nothing about the container.
+fn says_absent(message: &str, name: &str) -> bool {
+    const WORDINGS: [&str; 3] =
+        ["no such container", "no such object", "no container with name or id"];
+    let message = message.to_ascii_lowercase();
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    WORDINGS.iter().any(|wording| message.contains(wording))
+        && message.split(|c| !is_in_name(c)).any(|word| word.eq_ignore_ascii_case(name))
+}
+
+/// How long a killed container may take to end.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A way to reach the runtime.
 trait Runtime {
@@ -157,13 +193,14 @@ trait Runtime {
     fn kill(&self, name: &str) -> Result<(), Failure>;
     fn remove(&self, name: &str) -> Result<(), Failure>;
     fn resume(&self, name: &str) -> Result<(), Failure>;
+    fn unpause(&self, name: &str) -> Result<(), Failure>;
 }
 
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if matches!(action, "monitor" | "stop") {
         return match (Config::for_existing(context), action) {
             (Some(config), "monitor") => monitor(context, &config),
-            (Some(config), _) => stop(&config),
+            (Some(config), _) => stop(context, &config),
             (None, "monitor") => Err(Failure::answer(ExitCode::NotRunning)),
             (None, _) => Ok(()),
         };
@@ -210,6 +247,7 @@ impl Config {
             ports: ports.filter(|port| !port.is_empty()).map(str::to_owned).collect(),
             allow_pull: context.flag("allow_pull")?,
             reuse: context.flag("reuse")?,
+            drop_in_dependency: context.flag("drop_in_dependency")?,
             stop_timeout: Duration::from_secs(seconds).min(patience_max),
             monitor_cmd: context.parameter("monitor_cmd").map(str::to_owned),
             runtime: context.parameter("runtime").unwrap_or("auto").to_owned(),
@@ -247,6 +285,7 @@ impl Config {
             allow_pull: false,
             // If in doubt, the container is kept.
             reuse: context.flag("reuse").unwrap_or(true),
+            drop_in_dependency: false,
             stop_timeout: Duration::from_secs(seconds).min(context.timeout() * 3 / 4),
             monitor_cmd: context.parameter("monitor_cmd").map(str::to_owned),
             runtime,
@@ -261,7 +300,11 @@ impl Config {
     fn runtime(&self) -> Result<Box<dyn Runtime>, Failure> {
         match &self.socket {
             Some(path) if !std::path::Path::new(path).exists() => {
-                Err(Failure::new(ExitCode::NotInstalled, format!("Socket {path} does not exist")))
+                // Containers can outlive their engine, so only a host without one has none.
+                let installed = self.command().is_ok();
+                let code = if installed { ExitCode::Generic } else { ExitCode::NotInstalled };
+                let reason = format!("Socket {path} does not exist; start the container engine");
+                Err(Failure::new(code, reason))
             }
             Some(path) => Ok(Box::new(api::Socket::new(path))),
             None => Ok(Box::new(self.command()?)),
@@ -279,12 +322,17 @@ fn start(config: &Config) -> Result<(), Failure> {
             config.command()?.run(config)?;
         }
         State::Absent => config.command()?.run(config)?,
+        State::Unsettled { status } => return Err(unsettled(config, &status)),
+    }
+    if config.drop_in_dependency {
+        scopes::order_before_daemon(&config.command()?.id(&config.name)?)?;
     }
     // A container that exits at once has not started. Otherwise wait until its check succeeds; the
     // start action's timeout limits that.
     loop {
         match runtime.state(&config.name)? {
             State::Running { .. } => {}
+            State::Unsettled { status } => return Err(unsettled(config, &status)),
             State::Ended { status, exit_code } => {
                 let reason =
                     format!("Container {} is {status} (exit code {exit_code})", config.name);
@@ -304,7 +352,11 @@ fn start(config: &Config) -> Result<(), Failure> {
     }
 }
 
-fn stop(config: &Config) -> Result<(), Failure> {
+fn unsettled(config: &Config, status: &str) -> Failure {
+    Failure::generic(format!("Container {} is {status}", config.name))
+}
+
+fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
     let runtime = match config.runtime() {
         // Without the runtime there can be no container. A missing socket proves nothing: its
         // server may be down while containers are running.
@@ -313,17 +365,29 @@ fn stop(config: &Config) -> Result<(), Failure> {
         }
         other => other?,
     };
-    if runtime.state(&config.name)?.is_running() {
-        if let Err(failure) = runtime.stop(&config.name, config.stop_timeout) {
+    // A request also fails if the container has just ended by itself. Its state decides.
+    let attempt = |result: Result<(), Failure>| {
+        if let Err(failure) = result {
             eprintln!("{}", failure.reason.unwrap_or_default());
         }
-        if runtime.state(&config.name)?.is_running() {
-            runtime.kill(&config.name)?;
-        }
-    }
+        runtime.state(&config.name)
+    };
     let mut state = runtime.state(&config.name)?;
-    if matches!(state, State::Ended { .. }) && !config.reuse {
-        runtime.remove(&config.name)?;
+    if matches!(&state, State::Unsettled { status } if status == "paused") {
+        state = attempt(runtime.unpause(&config.name))?;
+    }
+    if state.may_have_processes() {
+        state = attempt(runtime.stop(&config.name, config.stop_timeout))?;
+    }
+    if state.may_have_processes() {
+        state = attempt(runtime.kill(&config.name))?;
+    }
+    if state != State::Absent && !config.reuse {
+        state = attempt(runtime.remove(&config.name))?;
+    }
+    let deadline = Instant::now() + KILL_TIMEOUT.min(context.timeout() / 5);
+    while state.may_have_processes() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(100));
         state = runtime.state(&config.name)?;
     }
     match state {
@@ -349,6 +413,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
             check_inside(config)?.map_err(Failure::generic)
         }
         State::Absent => Err(Failure::answer(ExitCode::NotRunning)),
+        State::Unsettled { status } => Err(unsettled(config, &status)),
         State::Ended { status, exit_code } => {
             let reason = format!("Container {} is {status} (exit code {exit_code})", config.name);
             Err(Failure::new(ExitCode::NotRunning, reason))

@@ -1,6 +1,7 @@
 //! `process`: a program that runs in the foreground.
 
-use std::fs;
+mod family;
+
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -8,12 +9,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
+use family::{Family, Process};
 
 /// A program that exits within this time after its start has failed to start.
 const SETTLE: Duration = Duration::from_millis(50);
@@ -23,8 +25,8 @@ const STOP_TIMEOUT_S: u64 = 10;
 pub(crate) const METADATA: Metadata = Metadata {
     name: "process",
     short: "Runs a program",
-    long: "Runs a program that stays in the foreground, in a session of its own. Stop ends its \
-           whole process group.",
+    long: "Runs a program that stays in the foreground, in a session of its own. Stop ends all \
+           processes of that session and their descendants, and waits until they are gone.",
     parameters: &[
         Parameter::new(
             "command",
@@ -49,7 +51,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Integer,
             Some("10"),
             "Seconds until it is killed",
-            "How many seconds the program may take to end after SIGTERM before it gets SIGKILL.",
+            "How many seconds the program may take to end after SIGTERM before it gets SIGKILL; \
+             never more than nine tenths of the stop action's own timeout.",
         )
         .reloadable(),
     ],
@@ -87,53 +90,52 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
             format!("{program} does not exist on this node"),
         )),
         "validate-all" => Ok(()),
-        "start" => start(&state, program, words),
+        "start" => start(context, &state, program, words),
         "reload-agent" => monitor(context, &state),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
     }
 }
 
 fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    if let Some(pid) = running(state)? {
-        ocf::name_process(pid.as_raw());
+    let Some(mut family) = recorded(state)? else {
+        return Err(Failure::answer(ExitCode::NotRunning));
+    };
+    if let Some(pid) = family.living_leader() {
+        ocf::name_process(pid);
         return Ok(());
     }
-    if state.read()?.is_some() && !context.is_probe() {
-        let program = context.parameter("command").unwrap_or_default();
-        let program = program.split_whitespace().next().unwrap_or("the program");
-        return Err(Failure::new(ExitCode::NotRunning, format!("{program} has exited")));
+    let program = context.parameter("command").unwrap_or_default();
+    let program = program.split_whitespace().next().unwrap_or("the program");
+    match living(&mut family)?.first() {
+        Some(pid) => {
+            Err(Failure::generic(format!("{program} has exited, but its process {pid} has not")))
+        }
+        None if context.is_probe() => Err(Failure::answer(ExitCode::NotRunning)),
+        None => Err(Failure::new(ExitCode::NotRunning, format!("{program} has exited"))),
     }
-    Err(Failure::answer(ExitCode::NotRunning))
 }
 
-/// The process in the state file, if it is still running. Its start time, in clock ticks since the
-/// host's start, is stored as well, because process ids are reused.
-fn running(state: &StateFile) -> Result<Option<Pid>, Failure> {
-    let Some(text) = state.read()? else { return Ok(None) };
-    let mut numbers = text.split_whitespace();
-    let pid = numbers.next().and_then(|n| n.parse::<i32>().ok());
-    let started = numbers.next().and_then(|n| n.parse::<u64>().ok());
-    let (Some(pid), Some(started)) = (pid, started) else { return Ok(None) };
-    Ok((start_time(pid) == Some(started)).then(|| Pid::from_raw(pid)))
+fn recorded(state: &StateFile) -> Result<Option<Family>, Failure> {
+    Ok(state.read()?.and_then(|text| Family::from_record(&text, &family::boot_id())))
 }
 
-/// Field 22 of `/proc/PID/stat` (proc(5)); `None` for a process that has ended.
-fn start_time(pid: i32) -> Option<u64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    let ended = matches!(fields.next()?, "Z" | "X");
-    let started = fields.nth(18)?.parse().ok()?;
-    (!ended).then_some(started)
+fn living(family: &mut Family) -> Result<Vec<i32>, Failure> {
+    let all = Process::all()
+        .map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))?;
+    Ok(family.living(&all))
 }
 
 fn start<'a>(
+    context: &Context,
     state: &StateFile,
     program: &str,
     arguments: impl Iterator<Item = &'a str>,
 ) -> Result<(), Failure> {
-    if running(state)?.is_some() {
+    if recorded(state)?.is_some_and(|family| family.living_leader().is_some()) {
         return Ok(());
     }
+    // Processes of an earlier run must not be forgotten.
+    stop(context, state)?;
     let mut command = Command::new(program);
     command.args(arguments).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -148,12 +150,17 @@ fn start<'a>(
         .spawn()
         .map_err(|error| Failure::generic(format!("{program} cannot be started: {error}")))?;
     let pid = i32::try_from(child.id()).unwrap_or(0);
-    let started = start_time(pid).unwrap_or(0);
-    state.write(&format!("{pid} {started}"))?;
+    let started = Process::read(pid).map_or(0, |process| process.started);
+    if let Err(failure) = state.write(&format!("{pid} {started} {}", family::boot_id())) {
+        // No later stop could find it.
+        end(context, Family::new(pid, started))?;
+        return Err(failure);
+    }
     sleep(SETTLE);
     match child.try_wait() {
         Ok(Some(status)) => {
-            state.remove()?;
+            // It may have forked into the background.
+            stop(context, state)?;
             Err(Failure::generic(format!("{program} exited right after its start: {status}")))
         }
         _ => Ok(()),
@@ -161,27 +168,45 @@ fn start<'a>(
 }
 
 fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    let Some(pid) = running(state)? else { return state.remove() };
-    let patience_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
-    signal(pid, Signal::SIGTERM)?;
-    let begun = Instant::now();
-    let mut killed = false;
-    while running(state)?.is_some() {
-        if !killed && begun.elapsed() >= Duration::from_secs(patience_s) {
-            killed = true;
-            signal(pid, Signal::SIGKILL)?;
-        }
-        sleep(Duration::from_millis(5));
+    if let Some(family) = recorded(state)? {
+        end(context, family)?;
     }
     state.remove()
 }
 
-/// Signals the program's process group, or only the program if it has left the group.
-fn signal(pid: Pid, signal: Signal) -> Result<(), Failure> {
-    match killpg(pid, signal).or_else(|_| kill(pid, signal)) {
+/// Returns once no process of the family is left.
+fn end(context: &Context, mut family: Family) -> Result<(), Failure> {
+    let grace_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
+    let grace = Duration::from_secs(grace_s).min(context.timeout() / 10 * 9);
+    let begun = Instant::now();
+    let mut left = living(&mut family)?;
+    signal(&left, Signal::SIGTERM)?;
+    // A stopped process does not act on SIGTERM.
+    signal(&left, Signal::SIGCONT)?;
+    let mut pause = Duration::from_millis(2);
+    while let Some(pid) = left.first() {
+        if begun.elapsed() >= grace {
+            signal(&left, Signal::SIGKILL)?;
+        }
+        if begun.elapsed() >= context.timeout() {
+            return Err(Failure::generic(format!("Process {pid} is still there after SIGKILL")));
+        }
+        sleep(pause);
+        pause = (pause * 2).min(Duration::from_millis(50));
+        left = living(&mut family)?;
+        if left.is_empty() {
+            // The list is not atomic: a process may have forked and exited while it was read.
+            left = living(&mut family)?;
+        }
+    }
+    Ok(())
+}
+
+fn signal(pids: &[i32], signal: Signal) -> Result<(), Failure> {
+    pids.iter().try_for_each(|pid| match kill(Pid::from_raw(*pid), signal) {
         Ok(()) | Err(Errno::ESRCH) => Ok(()),
         Err(error) => {
             Err(Failure::generic(format!("Cannot send {signal} to process {pid}: {error}")))
         }
-    }
+    })
 }

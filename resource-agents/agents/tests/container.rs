@@ -193,6 +193,20 @@ fn lives_and_dies(runtime: &'static str) {
     run("exec web-0 test -e /kept");
     assert_eq!(place.agent("stop", "").0, 0);
 
+    // A paused container has its processes, although Podman does not call it running.
+    assert_eq!(place.agent("start", reuse).0, 0);
+    if place.try_sh(&format!("{runtime} pause web-0")).success() {
+        assert_ne!(place.agent("monitor", reuse).0, 7);
+    }
+    assert_eq!(place.agent("stop", reuse).0, 0);
+    assert_eq!(run("container inspect --format '{{.State.Status}}' web-0"), "exited\n");
+    if runtime == "podman" {
+        // Now only the storage layer knows the container.
+        place.sh("find storage -name bolt_state.db -delete -o -name db.sql -delete");
+        assert_eq!(place.agent("start", "").0, 0);
+    }
+    assert_eq!(place.agent("stop", "").0, 0);
+
     let (code, reason) = place.agent("start", "OCF_RESKEY_image=nowhere:1");
     assert!(code == 5 && reason.contains("not on this host"), "{reason}");
     // On a busy machine, the start may see it before it exits.

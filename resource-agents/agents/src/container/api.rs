@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::{Runtime, State};
+use super::{Runtime, State, says_absent};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
@@ -80,10 +80,12 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
 impl Runtime for Socket {
     fn state(&self, name: &str) -> Result<State, Failure> {
         let answer = self.call("GET", &format!("/containers/{name}/json"), Duration::ZERO)?;
-        if answer.status == 404 {
+        let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        // A proxy, or another server at this socket, answers 404 as well.
+        let message = json["message"].as_str().unwrap_or_default();
+        if answer.status == 404 && says_absent(message, name) {
             return Ok(State::Absent);
         }
-        let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let state = &json["State"];
         let (200, Some(running)) = (answer.status, state["Running"].as_bool()) else {
             let reason = format!(
@@ -95,10 +97,8 @@ impl Runtime for Socket {
         Ok(if running {
             State::Running { pid: state["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()) }
         } else {
-            State::Ended {
-                status: state["Status"].as_str().unwrap_or("unknown").to_owned(),
-                exit_code: state["ExitCode"].as_i64().unwrap_or(0),
-            }
+            let status = state["Status"].as_str().unwrap_or("unknown");
+            State::not_running(status, state["ExitCode"].as_i64().unwrap_or(0))
         })
     }
 
@@ -117,6 +117,10 @@ impl Runtime for Socket {
 
     fn resume(&self, name: &str) -> Result<(), Failure> {
         self.change("POST", &format!("/containers/{name}/start"), Duration::ZERO, false)
+    }
+
+    fn unpause(&self, name: &str) -> Result<(), Failure> {
+        self.change("POST", &format!("/containers/{name}/unpause"), Duration::ZERO, true)
     }
 }
 

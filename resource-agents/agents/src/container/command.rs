@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Output, Stdio};
 use std::time::Duration;
 
-use super::{Config, Runtime, State};
+use super::{Config, Runtime, State, says_absent};
 use crate::ocf::{ExitCode, Failure};
 
 /// The runtime's command, known to exist.
@@ -116,7 +116,24 @@ impl Command {
         arguments.extend(config.run_opts.iter().map(String::as_str));
         arguments.push(&config.image);
         arguments.extend(config.run_cmd.iter().map(String::as_str));
+        let output = self.call(&arguments)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let error = error_line(&output);
+        // After a crash, Podman's storage can have a container that its database lacks.
+        if !(error.contains("container storage") && error.contains("already in use")) {
+            return Err(Failure::generic(format!("{} run failed: {error}", self.name())));
+        }
+        eprintln!("removing a leftover of {} from the container storage", config.name);
+        self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
         self.call_successfully(&arguments).map(|_| ())
+    }
+
+    /// The full id of a container.
+    pub(super) fn id(&self, name: &str) -> Result<String, Failure> {
+        let id = self.call_successfully(&["container", "inspect", "--format", "{{.Id}}", name])?;
+        Ok(id.trim().to_owned())
     }
 
     /// Runs a check in the container's shell.
@@ -147,21 +164,23 @@ impl Runtime for Command {
             "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
         let output = self.call(&["container", "inspect", "--format", FORMAT, name])?;
         if !output.status.success() {
-            let error = error_line(&output).to_ascii_lowercase();
-            // Any other failure says nothing about the container.
-            if error.contains("no such") || error.contains("no container") {
+            let error = error_line(&output);
+            if says_absent(&error, name) {
                 return Ok(State::Absent);
             }
             let reason = format!("{} inspect failed: {error}", self.name());
             return Err(Failure::generic(reason));
         }
         let text = String::from_utf8_lossy(&output.stdout);
-        let mut words = text.split_whitespace();
-        let running = words.next() == Some("true");
-        let status = words.next().unwrap_or("unknown").to_owned();
-        let exit_code = words.next().and_then(|code| code.parse().ok()).unwrap_or(0);
-        let pid = words.next().and_then(|pid| pid.parse().ok());
-        Ok(if running { State::Running { pid } } else { State::Ended { status, exit_code } })
+        match text.split_whitespace().collect::<Vec<_>>()[..] {
+            ["true", _, _, pid] => Ok(State::Running { pid: pid.parse().ok() }),
+            ["false", status, code, _] => Ok(State::not_running(status, code.parse().unwrap_or(0))),
+            _ => Err(Failure::generic(format!(
+                "{} inspect does not report the state of {name}: {}",
+                self.name(),
+                error_line(&output)
+            ))),
+        }
     }
 
     fn stop(&self, name: &str, patience: Duration) -> Result<(), Failure> {
@@ -179,6 +198,10 @@ impl Runtime for Command {
 
     fn resume(&self, name: &str) -> Result<(), Failure> {
         self.call_successfully(&["start", name]).map(|_| ())
+    }
+
+    fn unpause(&self, name: &str) -> Result<(), Failure> {
+        self.call_successfully(&["unpause", name]).map(|_| ())
     }
 }
 

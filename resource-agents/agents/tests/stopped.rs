@@ -1,0 +1,180 @@
+//! "Stopped" and "not running" are only reported if nothing of the resource is left.
+
+#![expect(clippy::unwrap_used, reason = "a failing test panics")]
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+struct Sandbox(TempDir);
+
+impl Sandbox {
+    /// A directory with the shell script `program`.
+    fn new(script: &str) -> Self {
+        let sandbox = Self(tempfile::tempdir().unwrap());
+        let text = format!("#!/bin/sh\ncd {}\n{script}\n", sandbox.path(""));
+        fs::write(sandbox.path("text"), text).unwrap();
+        // A file that this process has had open for writing may be busy in another test's child.
+        let copy = ["-m", "755", &sandbox.path("text"), &sandbox.path("program")];
+        assert!(Command::new("install").args(copy).status().unwrap().success());
+        sandbox
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.path().join(name).display().to_string()
+    }
+
+    fn act(&self, agent: &str, action: &str, parameters: &[(&str, &str)]) -> i32 {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_systole-agent"));
+        command.args([agent, action]).env("HA_RSCTMP", self.0.path());
+        command.env("OCF_RESOURCE_INSTANCE", "web");
+        for (name, value) in parameters {
+            command.env(format!("OCF_RESKEY_{name}"), value);
+        }
+        command.output().unwrap().status.code().unwrap()
+    }
+
+    /// The results of a probe and a stop, with the script as the runtime.
+    fn container(&self, more: &[(&str, &str)]) -> [i32; 2] {
+        let program = self.path("program");
+        let parameters = [&[("runtime", program.as_str())], more].concat();
+        ["monitor", "stop"].map(|action| self.act("container", action, &parameters))
+    }
+
+    fn process(&self, action: &str) -> i32 {
+        self.act("process", action, &[("command", &self.path("program")), ("stop_timeout", "1")])
+    }
+
+    /// The process id that the script writes to this file.
+    fn pid(&self, name: &str) -> String {
+        let read = || fs::read_to_string(self.path(name)).unwrap_or_default();
+        wait(|| read().ends_with('\n'));
+        read().trim().to_owned()
+    }
+}
+
+fn wait(condition: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < Duration::from_secs(120));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn is_alive(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+fn failing_with(message: &str) -> [i32; 2] {
+    Sandbox::new(&format!("cat >&2 <<'END'\n{message}\nEND\nexit 125")).container(&[])
+}
+
+#[test]
+fn an_unreachable_engine_is_an_error() {
+    for message in [
+        "Cannot connect to the Docker daemon at unix:///run/docker.sock. Is the docker daemon running?",
+        "failed to connect to the docker API at unix:///run/docker.sock; check if the path is correct \
+         and if the daemon is running: dial unix /run/docker.sock: connect: no such file or directory",
+        "error during connect: Get \"http://h/v1.47/containers/web/json\": lookup h: no such host",
+        "Error: unable to connect to Podman socket: dial unix /run/podman/podman.sock: connect: no \
+         such file or directory",
+        "Error: open /var/lib/containers/storage/overlay/web: no such device",
+        "Error: looking up the pod's infra container 4f2a: no such container",
+        "",
+    ] {
+        assert_eq!(failing_with(message), [1, 1], "{message}");
+    }
+    assert_eq!(Sandbox::new("echo").container(&[]), [1, 1], "success without a state");
+}
+
+#[test]
+fn an_absent_container_is_stopped() {
+    for message in [
+        "Error response from daemon: No such container: web",
+        "Error: No such object: web",
+        "Error: inspecting object: no such container web",
+        "Error: no such object: \"web\"",
+        "Error: no container with name or ID \"web\" found: no such container",
+    ] {
+        assert_eq!(failing_with(message), [7, 0], "{message}");
+    }
+}
+
+#[test]
+fn a_missing_socket_or_a_foreign_404_is_an_error() {
+    let sandbox = Sandbox::new("");
+    assert_eq!(sandbox.container(&[("socket", &sandbox.path("none"))]), [1, 1]);
+    for (name, body, expected) in [
+        ("proxy", "404 page not found", [1, 1]),
+        ("docker", r#"{"message":"No such container: web"}"#, [7, 0]),
+    ] {
+        let listener = UnixListener::bind(sandbox.path(name)).unwrap();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(stream, "HTTP/1.0 404 Not Found\r\n\r\n{body}").unwrap();
+            }
+        });
+        assert_eq!(sandbox.container(&[("socket", &sandbox.path(name))]), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_paused_or_stopping_container_is_not_stopped() {
+    for status in ["paused", "stopping"] {
+        let sandbox = Sandbox::new(&format!(
+            "case $1 in container) test -e ended && echo false exited 0 0 || echo false {status} 0 9;;
+             stop) touch ended;; esac"
+        ));
+        assert_eq!(sandbox.container(&[("reuse", "true")]), [1, 0], "{status}");
+        assert!(fs::exists(sandbox.path("ended")).unwrap());
+    }
+    let stuck = Sandbox::new("echo false stopping 0 9");
+    assert_eq!(stuck.container(&[("reuse", "true"), ("CRM_meta_timeout", "500")]), [1, 1]);
+}
+
+#[test]
+fn a_leftover_in_podmans_storage_is_removed_at_start() {
+    let sandbox = Sandbox::new(
+        r#"case "$*" in
+        container*) test -e runs && echo true running 0 9 && exit; echo no such container web >&2; exit 125;;
+        "rm --force --storage web") touch clean;;
+        run*) test -e clean && touch runs && exit
+            echo 'Error: creating container storage: the container name "web" is already in use' >&2
+            exit 125;;
+        esac"#,
+    );
+    let parameters = [("runtime", &*sandbox.path("program")), ("image", "web:1")];
+    assert_eq!(sandbox.act("container", "start", &parameters), 0);
+}
+
+/// Writes its process id to the file that it is given, and ignores SIGTERM.
+const STUBBORN: &str = r#"sh -c 'trap "" TERM; echo $$ >$0; exec sleep 600'"#;
+
+#[test]
+fn stop_waits_for_children_that_ignore_sigterm() {
+    let sandbox =
+        Sandbox::new(&format!("{STUBBORN} child &\nsetsid {STUBBORN} apart &\nexec sleep 600"));
+    assert_eq!(sandbox.process("start"), 0);
+    let children = ["child", "apart"].map(|name| sandbox.pid(name));
+    assert_eq!(sandbox.process("stop"), 0);
+    assert!(!children.iter().any(|pid| is_alive(pid)));
+    assert_eq!(sandbox.process("monitor"), 7);
+}
+
+#[test]
+fn children_of_a_dead_program_are_a_failure_and_are_stopped() {
+    let sandbox = Sandbox::new(&format!("{STUBBORN} child &\necho $$ >leader\nexec sleep 600"));
+    assert_eq!(sandbox.process("start"), 0);
+    let [leader, child] = ["leader", "child"].map(|name| sandbox.pid(name));
+    let pid = nix::unistd::Pid::from_raw(leader.parse().unwrap());
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
+    wait(|| !is_alive(&leader));
+    assert_eq!(sandbox.process("monitor"), 1);
+    assert_eq!(sandbox.process("stop"), 0);
+    assert!(!is_alive(&child));
+}
