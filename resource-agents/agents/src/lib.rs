@@ -5,6 +5,8 @@
 //! the exit code and a line `ocf-exit-reason:...` on standard error. All agents are in one
 //! executable; the name by which it is started (`.../resource.d/systole/vip`) selects the agent.
 //!
+//! [`Watcher`] is the part of `vip` that runs in the daemon, on every node.
+//!
 //! Invariants:
 //! - every action is idempotent: starting a running resource and stopping a stopped one succeed;
 //! - `monitor` reports "running" and "not running" only after checking;
@@ -23,6 +25,8 @@ mod stateful;
 mod vip;
 
 pub use ocf::ExitCode;
+pub use vip::own::{adopt_address, node_address};
+pub use vip::watch::{Fault, Findings, Watcher};
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -42,6 +42,8 @@ fn wrong_parameters_are_configuration_errors() {
     check("vip", "validate-all", &[ip, ("OCF_RESKEY_nodad", "maybe")], c);
     check("vip", "validate-all", &[ip, ("OCF_RESKEY_arp_interval", "1")], c);
     check("vip", "validate-all", &[ip, ("OCF_RESKEY_arp_count", "1000")], c);
+    check("vip", "validate-all", &[ip, ("OCF_RESKEY_check_gateway", "router")], c);
+    check("vip", "validate-all", &[ip, ("OCF_RESKEY_arp_repeat_delay", "-1")], c);
     check("vip", "validate-all", &[ip], ExitCode::Success);
     check("dummy", "validate-all", &[("OCF_RESKEY_op_sleep", "long")], c);
     check("dummy", "validate-all", &[("OCF_RESKEY_state", "relative")], c);

@@ -1,8 +1,13 @@
 //! `vip`: an IP address that moves between hosts.
 
 mod announce;
+mod config;
 mod frame;
+mod gateway;
+pub(crate) mod own;
 mod place;
+mod tickle;
+pub(crate) mod watch;
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -13,6 +18,8 @@ use resource_agents_netlink::{Address, Link, Netlink, NewAddress};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{Context, ExitCode, Failure};
 use announce::Announcement;
+use config::{Broadcast, Config, address};
+use own::Record;
 use place::{Place, Wanted};
 
 pub(crate) const METADATA: Metadata = Metadata {
@@ -21,7 +28,8 @@ pub(crate) const METADATA: Metadata = Metadata {
     long: "Adds an address to a network interface, announces it to the neighbours (gratuitous ARP \
            or unsolicited neighbour advertisement, repeated in the background), and checks that \
            the address is still there. If no interface is given, the one in the address's network \
-           is used.",
+           is used. The cluster moves the address away from a node whose interface has no carrier, \
+           if another node can take it. A node's own address is refused, and never removed.",
     parameters: &[
         Parameter::new("ip", Kind::Text, None, "Address", "The IPv4 or IPv6 address.")
             .required()
@@ -99,6 +107,43 @@ pub(crate) const METADATA: Metadata = Metadata {
             "Pause between two announcements, 10 to 10000.",
         )
         .reloadable(),
+        Parameter::new(
+            "arp_repeat_delay",
+            Kind::Integer,
+            Some("5000"),
+            "Milliseconds until announcements are repeated",
+            "The announcements are repeated once after this time (at most 60000), for switches \
+             and neighbours that have missed them. 0 does not repeat them.",
+        )
+        .reloadable(),
+        Parameter::new(
+            "follow_carrier",
+            Kind::Boolean,
+            Some("true"),
+            "Move when the link is lost",
+            "Avoid nodes whose interface is down or has no carrier, as long as another node can \
+             take the address. Set it to false if another resource brings the link up.",
+        )
+        .reloadable(),
+        Parameter::new(
+            "check_gateway",
+            Kind::Text,
+            Some("false"),
+            "Move when the gateway does not answer",
+            "\"true\" for the gateway of the interface's default route, or an IP address. Every \
+             node pings it five times a second through the interface. Nodes that get no answer \
+             are avoided, as long as another node can take the address.",
+        )
+        .reloadable(),
+        Parameter::new(
+            "tickle",
+            Kind::Boolean,
+            Some("false"),
+            "Reset the previous node's TCP connections",
+            "After a move, send a tickle ACK to the clients that were connected to the previous \
+             node, so that they reconnect at once instead of waiting for a timeout.",
+        )
+        .reloadable(),
     ],
     actions: &[
         Action::new("start", 20),
@@ -113,33 +158,11 @@ pub(crate) const METADATA: Metadata = Metadata {
 /// The maximum length of an interface name or label in the kernel, without the terminating zero.
 const LABEL_BYTES_MAX: usize = 15;
 
-/// Bounds of the parameters that make the agent wait.
-const CONFLICT_WAIT_MS_MAX: u64 = 2000;
-const ANNOUNCEMENTS_MAX: u32 = 100;
-
-/// The validated parameters.
-struct Config {
-    wanted: Wanted,
-    label: Option<String>,
-    broadcast: Broadcast,
-    nodad: bool,
-    preferred_lft_s: Option<u32>,
-    conflict_wait: Duration,
-    announcements: u32,
-    pause: Duration,
-}
-
-enum Broadcast {
-    LastOfNetwork,
-    None,
-    Given(std::net::Ipv4Addr),
-}
-
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if matches!(action, "monitor" | "stop") {
         return match (address(context), action) {
             (Ok(wanted), "monitor") => monitor(context, &wanted),
-            (Ok(wanted), _) => stop(&wanted),
+            (Ok(wanted), _) => stop(context, &wanted),
             // An invalid address cannot be on an interface.
             (Err(_), "monitor") => Err(Failure::answer(ExitCode::NotRunning)),
             (Err(_), _) => Ok(()),
@@ -147,98 +170,10 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     }
     let config = Config::of(context)?;
     match action {
-        "start" => start(&config),
+        "start" => start(context, &config),
         "reload-agent" => monitor(context, &config.wanted),
         "validate-all" => validate(context, &config),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
-    }
-}
-
-fn configured(reason: String) -> Failure {
-    Failure::new(ExitCode::Configured, reason)
-}
-
-/// The address, and the interface if one is given: enough to find it.
-fn address(context: &Context) -> Result<Wanted, Failure> {
-    let text = context.required("ip")?;
-    let ip = text
-        .trim()
-        .parse()
-        .map_err(|_| configured(format!("ip={text} is not an IPv4 or IPv6 address")))?;
-    let nic = nic_and_label(context).0;
-    Ok(Wanted { ip, prefix_len: None, nic })
-}
-
-/// The interface and, in the old notation INTERFACE:LABEL, the label.
-fn nic_and_label(context: &Context) -> (Option<String>, Option<String>) {
-    match context.parameter("nic").map(str::trim) {
-        None => (None, None),
-        Some(text) => match text.split_once(':') {
-            Some((name, label)) => (Some(name.to_owned()), Some(label.to_owned())),
-            None => (Some(text.to_owned()), None),
-        },
-    }
-}
-
-impl Config {
-    fn of(context: &Context) -> Result<Self, Failure> {
-        let wanted = address(context)?;
-        let ip = wanted.ip;
-        let prefix_len = match context.parameter("cidr_netmask") {
-            None => None,
-            Some(text) => Some(place::prefix_len(text, ip).ok_or_else(|| {
-                configured(format!("cidr_netmask={text} does not fit the address {ip}"))
-            })?),
-        };
-        let nic_label = nic_and_label(context).1;
-        let label = context.parameter("iflabel").map(str::to_owned).or(nic_label);
-        Ok(Self {
-            wanted: Wanted { prefix_len, ..wanted },
-            label: label.filter(|_| ip.is_ipv4()),
-            broadcast: broadcast(context)?,
-            nodad: context.flag("nodad")?,
-            preferred_lft_s: preferred_lft_s(context)?.filter(|_| ip.is_ipv6()),
-            conflict_wait: milliseconds(context, "conflict_wait", 0, CONFLICT_WAIT_MS_MAX)?,
-            announcements: context.parsed::<u32>("arp_count", "a number")?.unwrap_or(0),
-            pause: milliseconds(context, "arp_interval", 10, 10_000)?,
-        })
-        .and_then(|config| {
-            if config.announcements > ANNOUNCEMENTS_MAX {
-                return Err(configured(format!("arp_count is larger than {ANNOUNCEMENTS_MAX}")));
-            }
-            Ok(config)
-        })
-    }
-}
-
-fn milliseconds(context: &Context, name: &str, min: u64, max: u64) -> Result<Duration, Failure> {
-    let value = context.parsed::<u64>(name, "a number of milliseconds")?.unwrap_or(min);
-    if !(min..=max).contains(&value) {
-        return Err(configured(format!("{name}={value} is not between {min} and {max}")));
-    }
-    Ok(Duration::from_millis(value))
-}
-
-fn broadcast(context: &Context) -> Result<Broadcast, Failure> {
-    match context.parameter("broadcast").map(str::trim) {
-        None | Some("+") => Ok(Broadcast::LastOfNetwork),
-        Some("-") => Ok(Broadcast::None),
-        Some(text) => text.parse().map(Broadcast::Given).map_err(|_| {
-            configured(format!(
-                "broadcast={text} is not valid: use an IPv4 address, \"+\" or \"-\""
-            ))
-        }),
-    }
-}
-
-fn preferred_lft_s(context: &Context) -> Result<Option<u32>, Failure> {
-    match context.parameter("preferred_lft").map(str::trim) {
-        None | Some("forever") => Ok(None),
-        Some(text) => text.parse().map(Some).map_err(|_| {
-            configured(format!(
-                "preferred_lft={text} is not valid: use \"forever\" or a number of seconds"
-            ))
-        }),
     }
 }
 
@@ -274,11 +209,13 @@ impl Network {
     }
 }
 
-fn start(config: &Config) -> Result<(), Failure> {
+fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let ip = config.wanted.ip;
+    refuse_if_own(own::reason(context, &config.wanted, &mut network))?;
     if let Some((link, address)) = network.holders(&config.wanted).into_iter().next() {
         refuse_if_unusable(&link, &address)?;
+        Record::of(context, ip).create();
         announce(config, &link);
         return Ok(());
     }
@@ -290,6 +227,7 @@ fn start(config: &Config) -> Result<(), Failure> {
         refuse_if_owned(config, &place.link)?;
     }
     let new = new_address(config, &place)?;
+    Record::of(context, ip).create();
     match network.netlink.add_address(&new) {
         Ok(()) => {}
         Err(error) if error.errno() == Some(libc::EEXIST) => {}
@@ -301,7 +239,8 @@ fn start(config: &Config) -> Result<(), Failure> {
             return Err(Failure::new(code, error));
         }
     }
-    if ip.is_ipv6() && !config.nodad {
+    // Without carrier, the kernel postpones its detection.
+    if ip.is_ipv6() && !config.nodad && place.link.carrier {
         wait_until_usable(config)?;
     }
     eprintln!("{ip}/{} is now on {}", place.prefix_len, place.link.name);
@@ -330,6 +269,10 @@ fn new_address(config: &Config, place: &Place) -> Result<NewAddress, Failure> {
     new.nodad = ip.is_ipv6() && config.nodad;
     new.preferred_lft_s = config.preferred_lft_s;
     Ok(new)
+}
+
+fn refuse_if_own(reason: Option<String>) -> Result<(), Failure> {
+    reason.map_or(Ok(()), |reason| Err(Failure::new(ExitCode::Configured, reason)))
 }
 
 /// An address that exists but does not work must not count as running.
@@ -397,7 +340,7 @@ fn wait_until_usable(config: &Config) -> Result<(), Failure> {
 /// Announces the address. A failure is only a warning: the address works, but neighbours that
 /// remember another host notice it later.
 fn announce(config: &Config, link: &Link) {
-    if config.announcements == 0 || !link.arp {
+    if config.announcements == 0 || !announce::has_neighbours(link) {
         return;
     }
     let announcement = Announcement {
@@ -405,31 +348,42 @@ fn announce(config: &Config, link: &Link) {
         ip: config.wanted.ip,
         times: config.announcements,
         pause: config.pause,
+        repeat: config.repeat,
     };
     if let Err(error) = announcement.start() {
         eprintln!("cannot announce {} on {}: {error}", config.wanted.ip, link.name);
     }
 }
 
-fn stop(wanted: &Wanted) -> Result<(), Failure> {
+fn stop(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
     let mut network = Network::read()?;
-    let before = network.addresses.clone();
-    for (link, address) in network.holders(wanted) {
+    let holders = network.holders(wanted);
+    if !holders.is_empty()
+        && let Some(reason) = own::reason(context, wanted, &mut network)
+    {
+        // The resource cannot have been started with it, so there is nothing to undo.
+        eprintln!("the address is left in place: {reason}");
+        return Ok(());
+    }
+    for (link, address) in holders {
         let removed = network.netlink.delete_address(link.index, address.ip, address.prefix_len);
         match removed {
             Ok(()) => eprintln!("{} is no longer on {}", address.ip, link.name),
-            Err(error) if error.errno() == Some(libc::EADDRNOTAVAIL) => {}
+            Err(error) if matches!(error.errno(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => {}
             Err(error) => return Err(Failure::generic(error)),
         }
-        restore_siblings(&mut network.netlink, &before, &address)?;
-    }
-    let network = Network::read()?;
-    match network.holders(wanted).first() {
-        None => Ok(()),
-        Some((link, _)) => {
-            Err(Failure::generic(format!("{} is still on {}", wanted.ip, link.name)))
+        // This address is gone either way, and a failed stop would have the node fenced.
+        if let Err(failure) = restore_siblings(&mut network.netlink, &network.addresses, &address) {
+            let reason = failure.reason.unwrap_or_default();
+            eprintln!("other addresses of {} may have been lost: {reason}", link.name);
         }
     }
+    let network = Network::read()?;
+    if let Some((link, _)) = network.holders(wanted).first() {
+        return Err(Failure::generic(format!("{} is still on {}", wanted.ip, link.name)));
+    }
+    Record::of(context, wanted.ip).remove();
+    Ok(())
 }
 
 /// Adds addresses again that the kernel has removed together with the first one of their network,
@@ -463,7 +417,7 @@ fn restore_siblings(
 }
 
 fn monitor(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
-    let network = Network::read()?;
+    let mut network = Network::read()?;
     let holders = network.holders(wanted);
     let Some((link, address)) = holders.first() else {
         if context.is_probe() {
@@ -472,13 +426,19 @@ fn monitor(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
         let reason = format!("{} is not on any interface", wanted.ip);
         return Err(Failure::new(ExitCode::NotRunning, reason));
     };
+    refuse_if_own(own::reason(context, wanted, &mut network))?;
+    Record::of(context, wanted.ip).create();
+    // A missing carrier is not a failure: a restart would not help, and would need a cleanup. The
+    // daemon reports it for all nodes (`watch.rs`).
     refuse_if_unusable(link, address)
 }
 
 fn validate(context: &Context, config: &Config) -> Result<(), Failure> {
+    refuse_if_own(own::in_corosync_conf(config.wanted.ip, true))?;
     // OCF 1.1: only from level 10 on may the result depend on this host.
     if context.check_level() >= 10 {
         let mut network = Network::read()?;
+        refuse_if_own(own::reason(context, &config.wanted, &mut network))?;
         if network.holders(&config.wanted).is_empty() {
             network.find_place(&config.wanted)?;
         }

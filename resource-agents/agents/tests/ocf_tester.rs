@@ -102,6 +102,7 @@ fn vip() {
 fn act(agent: &Path, action: &str, parameters: &[(&str, &str)]) -> Output {
     let mut command = Command::new(agent);
     command.arg(action).env("OCF_RESOURCE_INSTANCE", "test");
+    command.env("HA_RSCTMP", agent.with_file_name("state"));
     for (name, value) in parameters {
         command.env(format!("OCF_RESKEY_{name}"), value);
     }
@@ -158,6 +159,38 @@ fn vip_refuses_what_cannot_work() {
         let output = act(&agent, "monitor", &address);
         assert_eq!(output.status.code(), Some(1));
         assert!(text(&output).contains("which is down"));
+    };
+    std::thread::spawn(test).join().unwrap();
+}
+
+#[test]
+#[ignore = "needs root and iproute2"]
+fn vip_ignores_other_interfaces_and_keeps_the_nodes_own_address() {
+    let test = || {
+        let mut netlink = own_network();
+        let installed = Installed::new("vip-own");
+        let agent = installed.agent("vip");
+        let latin = r"ip link set far alias $(printf 'b\374ro') &&
+                      ip link add $(printf 'n\344') type veth peer name other";
+        assert!(Command::new("sh").args(["-c", latin]).status().unwrap().success());
+        let code = |action, parameters: &[_]| act(&agent, action, parameters).status.code();
+
+        for own in ["10.77.0.1", "fd77::1"] {
+            for parameters in [&[("ip", own)][..], &[("ip", own), ("nic", "eth0")]] {
+                let codes = ["start", "monitor", "stop"].map(|action| code(action, parameters));
+                assert_eq!(codes, [6, 6, 0].map(Some), "{parameters:?}");
+            }
+            let addresses = netlink.addresses().unwrap();
+            assert!(addresses.iter().any(|address| address.ip.to_string() == own));
+        }
+
+        // A virtual address is still removed if it has become the interface's only one.
+        let vip = [("ip", "fd77::9")];
+        assert_eq!(code("start", &vip), Some(0));
+        let eth0 = netlink.link_index("eth0").unwrap();
+        netlink.delete_address(eth0, "fd77::1".parse().unwrap(), 64).unwrap();
+        let codes = ["monitor", "stop", "monitor"].map(|action| code(action, &vip));
+        assert_eq!(codes, [0, 0, 7].map(Some));
     };
     std::thread::spawn(test).join().unwrap();
 }

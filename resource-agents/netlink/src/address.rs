@@ -31,6 +31,8 @@ pub struct Address {
     pub deprecated: bool,
     /// A secondary (IPv4) or temporary (IPv6) address.
     pub secondary: bool,
+    /// Has a limited lifetime: it comes from DHCP or a router advertisement.
+    pub dynamic: bool,
     /// Valid on this link or this host only.
     pub local_scope: bool,
 }
@@ -180,6 +182,7 @@ impl Address {
             dad_failed: flags.contains(AddressFlags::Dadfailed),
             deprecated: flags.contains(AddressFlags::Deprecated),
             secondary: flags.contains(AddressFlags::Secondary),
+            dynamic: !flags.contains(AddressFlags::Permanent),
             local_scope: message.header.scope != AddressScope::Universe,
         })
     }

@@ -7,12 +7,14 @@
 //! Invariants:
 //! - every request is acknowledged by the kernel (`NLM_F_ACK`) or is a dump read to its end;
 //! - an interrupted dump is repeated, so that a listing is always consistent;
-//! - an entry that cannot be decoded is an error: if an address were left out, the resource would
-//!   seem to be stopped.
+//! - only the attributes that are needed are decoded (`filter.rs`). If that fails, it is an error: if
+//!   an address were left out, the resource would seem to be stopped.
 
 #![forbid(unsafe_code)]
 
 mod address;
+mod changes;
+mod filter;
 mod link;
 mod losses;
 mod neighbour;
@@ -20,6 +22,7 @@ mod route;
 mod socket;
 
 pub use address::{Address, NewAddress};
+pub use changes::Changes;
 pub use link::{Link, LinkKind, VethPeer};
 pub use losses::Losses;
 pub use neighbour::Neighbour;

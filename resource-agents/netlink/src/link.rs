@@ -41,6 +41,8 @@ pub struct Link {
     pub carrier: bool,
     /// Is an Ethernet-like device that uses ARP.
     pub arp: bool,
+    /// For IP over InfiniBand, the hardware broadcast address.
+    pub infiniband: Option<Vec<u8>>,
     /// Sort of device.
     pub kind: LinkKind,
     /// Index of the bridge (or other master) it is a port of.
@@ -186,6 +188,7 @@ impl Namespace<'_> {
 impl Link {
     pub(crate) fn from_message(message: LinkMessage) -> Self {
         let flags = message.header.flags;
+        let is_infiniband = message.header.link_layer_type == LinkLayerType::Infiniband;
         let mut link = Self {
             index: message.header.index,
             name: String::new(),
@@ -195,6 +198,7 @@ impl Link {
             carrier: flags.contains(LinkFlags::LowerUp),
             arp: message.header.link_layer_type == LinkLayerType::Ether
                 && !flags.contains(LinkFlags::Noarp),
+            infiniband: None,
             kind: LinkKind::Other(None),
             master: None,
         };
@@ -202,6 +206,7 @@ impl Link {
             match attribute {
                 LinkAttribute::IfName(name) => link.name = name,
                 LinkAttribute::Address(mac) => link.mac = mac,
+                LinkAttribute::Broadcast(all) if is_infiniband => link.infiniband = Some(all),
                 LinkAttribute::Mtu(mtu) => link.mtu = mtu,
                 LinkAttribute::Controller(master) => link.master = Some(master),
                 LinkAttribute::LinkInfo(infos) => {

@@ -7,14 +7,11 @@ use netlink_packet_core::NetlinkPayload;
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_sys::Socket;
 
-use crate::socket::{Packets, connect};
+use crate::socket::{LINKS_AND_ADDRESSES, Packets, connect};
 use crate::{Address, Error, Link, Netlink};
 
-/// `RTMGRP_LINK`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR` (rtnetlink(7)).
-const GROUPS: u32 = 0x1 | 0x10 | 0x100;
-
 /// Reports the addresses of the calling thread's network namespace that are removed, or whose interface
-/// is set down. An interface that loses its carrier may well get it back, and is left to monitors.
+/// is set down. An interface that loses its carrier keeps its addresses, and is not reported.
 pub struct Losses {
     socket: Socket,
     netlink: Netlink,
@@ -26,7 +23,7 @@ pub struct Losses {
 impl Losses {
     /// Listens from now on.
     pub fn open() -> Result<Self, Error> {
-        let (socket, netlink) = (connect(GROUPS)?, Netlink::open()?);
+        let (socket, netlink) = (connect(LINKS_AND_ADDRESSES)?, Netlink::open()?);
         Ok(Self { socket, netlink, down: BTreeSet::new() })
     }
 

@@ -1,6 +1,7 @@
 //! The socket: sends a request and waits for the acknowledgement or the dump.
 
 use std::io;
+use std::time::Duration;
 
 use netlink_packet_core::{
     NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage,
@@ -8,6 +9,8 @@ use netlink_packet_core::{
 };
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+
+use crate::filter;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -49,8 +52,13 @@ impl Error {
     }
 }
 
-/// The number of attempts to read a dump.
-const DUMP_TRIES_MAX: u32 = 8;
+/// The number of attempts to read a dump, and the pause between them. A host that starts many
+/// containers changes its interfaces for seconds on end.
+const DUMP_TRIES_MAX: u32 = 1000;
+const DUMP_PAUSE: Duration = Duration::from_millis(5);
+
+/// `RTMGRP_LINK`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR` (rtnetlink(7)).
+pub(crate) const LINKS_AND_ADDRESSES: u32 = 0x1 | 0x10 | 0x100;
 
 /// An rtnetlink socket in the network namespace of the thread that opened it.
 pub struct Netlink {
@@ -127,7 +135,7 @@ impl Netlink {
         for _ in 0..DUMP_TRIES_MAX {
             match self.dump_once(message.clone(), what)? {
                 DumpEnd::Complete(entries) => return Ok(entries),
-                DumpEnd::Interrupted => {}
+                DumpEnd::Interrupted => std::thread::sleep(DUMP_PAUSE),
             }
         }
         Err(Error::Unsteady(what.to_owned()))
@@ -171,11 +179,14 @@ impl Iterator for Packets<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let length = u32::from_ne_bytes(self.0.get(..4)?.try_into().ok()?) as usize;
-        let Some(packet) = self.0.get(..length).filter(|_| length >= 16) else {
+        let Some(packet) = self.0.get(..length).filter(|_| length >= filter::HEADER) else {
             self.0 = &[];
             return Some(Err(format!("packet claims {length} bytes")));
         };
         self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or(&[]);
-        Some(NetlinkMessage::deserialize(packet).map_err(|error| error.to_string()))
+        Some(
+            NetlinkMessage::deserialize(&filter::reduced(packet))
+                .map_err(|error| error.to_string()),
+        )
     }
 }

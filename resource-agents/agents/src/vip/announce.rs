@@ -18,6 +18,18 @@ pub(super) struct Announcement {
     pub(super) ip: IpAddr,
     pub(super) times: u32,
     pub(super) pause: Duration,
+    /// The time after which the series is sent once more.
+    pub(super) repeat: Option<Duration>,
+}
+
+/// Whether other hosts cache hardware addresses for this interface.
+pub(super) fn has_neighbours(link: &Link) -> bool {
+    link.arp || link.infiniband.is_some()
+}
+
+/// Announces the address once.
+pub(super) fn once(link: &Link, ip: IpAddr) -> io::Result<()> {
+    PacketSocket::open(link)?.announce(link, ip)
 }
 
 impl Announcement {
@@ -25,13 +37,15 @@ impl Announcement {
     /// after the agent has exited.
     pub(super) fn start(self) -> io::Result<()> {
         let socket = PacketSocket::open(&self.link)?;
-        self.send(&socket)?;
-        if self.times <= 1 {
-            return Ok(());
+        // The link may be back in time for the others.
+        let first = socket.announce(&self.link, self.ip);
+        if self.pauses().is_empty() {
+            return first;
         }
-        // SAFETY: the process has a single thread here, so the child may use everything.
+        // SAFETY: the only other thread that the agent can have waits for a name server (`own.rs`), and
+        // the child resolves no names.
         match unsafe { fork() }? {
-            ForkResult::Parent { .. } => Ok(()),
+            ForkResult::Parent { .. } => first,
             ForkResult::Child => {
                 let ended = self.repeat(&socket);
                 // SAFETY: ends the child at once, without the parent's exit handlers.
@@ -40,15 +54,12 @@ impl Announcement {
         }
     }
 
-    fn send(&self, socket: &PacketSocket) -> io::Result<()> {
-        let mac = socket.mac;
-        match self.ip {
-            IpAddr::V4(ip) => {
-                // Some neighbours only listen to one of the two forms.
-                socket.send(&frame::arp(Arp::AnnounceRequest, mac, ip))?;
-                socket.send(&frame::arp(Arp::AnnounceReply, mac, ip))
-            }
-            IpAddr::V6(ip) => socket.send(&frame::advertisement(mac, ip)),
+    /// The pause before each announcement but the first.
+    fn pauses(&self) -> Vec<Duration> {
+        let series = vec![self.pause; self.times.saturating_sub(1) as usize];
+        match self.repeat {
+            Some(delay) => [&series[..], &[delay], &series].concat(),
+            None => series,
         }
     }
 
@@ -63,8 +74,8 @@ impl Announcement {
             unsafe { libc::dup2(null.as_raw_fd(), standard) };
         }
         let mut netlink = Netlink::open().map_err(io::Error::other)?;
-        for _ in 1..self.times {
-            std::thread::sleep(self.pause);
+        for pause in self.pauses() {
+            std::thread::sleep(pause);
             let addresses = netlink.addresses().map_err(io::Error::other)?;
             let here = |address: &resource_agents_netlink::Address| {
                 address.ip == self.ip && address.link == self.link.index
@@ -72,7 +83,7 @@ impl Announcement {
             if !addresses.iter().any(here) {
                 return Ok(());
             }
-            self.send(socket)?;
+            let _ = socket.announce(&self.link, self.ip);
         }
         Ok(())
     }
@@ -81,8 +92,8 @@ impl Announcement {
 /// Probes for another owner of `ip`, for at most `wait`.
 pub(super) fn find_owner(link: &Link, ip: Ipv4Addr, wait: Duration) -> io::Result<Option<Mac>> {
     let socket = PacketSocket::open(link)?;
-    let start = Instant::now();
-    let probe = frame::arp(Arp::Probe, socket.mac, ip);
+    let (start, own) = (Instant::now(), ethernet_address(link)?);
+    let probe = frame::arp(Arp::Probe, own, ip);
     socket.send(&probe)?;
     let mut second_probe = Some(start + wait / 2);
     let end = start + wait;
@@ -99,25 +110,41 @@ pub(super) fn find_owner(link: &Link, ip: Ipv4Addr, wait: Duration) -> io::Resul
         let Some(received) = socket.receive(until.saturating_duration_since(now))? else {
             continue;
         };
-        if let Some(mac) = frame::claimed_by(&received, ip, socket.mac) {
+        if let Some(mac) = frame::claimed_by(&received, ip, own) {
             return Ok(Some(mac));
         }
     }
 }
 
-/// A raw packet socket bound to one Ethernet interface, receiving ARP only.
+fn ethernet_address(link: &Link) -> io::Result<Mac> {
+    link.mac.as_slice().try_into().map_err(|_| {
+        io::Error::new(io::ErrorKind::Unsupported, "the interface has no Ethernet address")
+    })
+}
+
+/// `sockaddr_ll` with room for the 20 bytes of an InfiniBand address.
+#[repr(C)]
+struct LongAddress {
+    family: u16,
+    protocol: u16,
+    index: i32,
+    hardware_type: u16,
+    packet_type: u8,
+    length: u8,
+    address: [u8; 20],
+}
+
+/// A packet socket bound to one interface, receiving ARP only.
 struct PacketSocket {
     fd: OwnedFd,
-    mac: Mac,
 }
 
 impl PacketSocket {
     fn open(link: &Link) -> io::Result<Self> {
-        let mac: Mac = link.mac.as_slice().try_into().map_err(|_| {
-            io::Error::new(io::ErrorKind::Unsupported, "the interface has no Ethernet address")
-        })?;
         let protocol = frame::TYPE_ARP.to_be();
-        let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC;
+        // For InfiniBand, the kernel has to add the link's header.
+        let kind = if link.infiniband.is_some() { libc::SOCK_DGRAM } else { libc::SOCK_RAW };
+        let kind = kind | libc::SOCK_CLOEXEC;
         // SAFETY: takes no pointers; the result is checked.
         let fd = unsafe { libc::socket(libc::AF_PACKET, kind, i32::from(protocol)) };
         if fd < 0 {
@@ -136,7 +163,45 @@ impl PacketSocket {
         if unsafe { libc::bind(fd.as_raw_fd(), pointer, length) } != 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok(Self { fd, mac })
+        Ok(Self { fd })
+    }
+
+    fn announce(&self, link: &Link, ip: IpAddr) -> io::Result<()> {
+        match (ip, &link.infiniband) {
+            (IpAddr::V4(ip), None) => {
+                // Some neighbours only listen to one of the two forms.
+                let mac = ethernet_address(link)?;
+                self.send(&frame::arp(Arp::AnnounceRequest, mac, ip))?;
+                self.send(&frame::arp(Arp::AnnounceReply, mac, ip))
+            }
+            (IpAddr::V6(ip), None) => self.send(&frame::advertisement(ethernet_address(link)?, ip)),
+            (IpAddr::V4(ip), Some(broadcast)) => {
+                self.send_to(link, broadcast, &frame::infiniband_arp(&link.mac, ip))
+            }
+            (IpAddr::V6(_), Some(_)) => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "IPv6 addresses are not announced on InfiniBand; neighbours find the new node when \
+                 their cache entries expire",
+            )),
+        }
+    }
+
+    fn send_to(&self, link: &Link, hardware: &[u8], packet: &[u8]) -> io::Result<()> {
+        let to = LongAddress {
+            family: libc::AF_PACKET as u16,
+            protocol: frame::TYPE_ARP.to_be(),
+            index: link.index as i32,
+            hardware_type: 0,
+            packet_type: 0,
+            length: 20,
+            address: hardware.try_into().map_err(io::Error::other)?,
+        };
+        let (data, length) = (packet.as_ptr().cast(), size_of::<LongAddress>() as libc::socklen_t);
+        let (fd, pointer) = (self.fd.as_raw_fd(), (&raw const to).cast());
+        // SAFETY: the pointers and lengths describe `packet` and `to`, which outlive the call.
+        let sent =
+            unsafe { libc::sendto(fd, data, packet.len(), libc::MSG_DONTWAIT, pointer, length) };
+        if sent < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 
     fn send(&self, frame: &[u8]) -> io::Result<()> {
@@ -162,5 +227,28 @@ impl PacketSocket {
             Ok(length) => Ok(Some(buffer[..length.min(buffer.len())].to_vec())),
             Err(_) => Err(io::Error::last_os_error()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vip::place::tests::link;
+
+    #[test]
+    fn the_series_is_repeated_after_a_delay() {
+        let pauses = |times, repeat: Option<u64>| {
+            let announcement = Announcement {
+                link: link(2, "eth0", true),
+                ip: Ipv4Addr::LOCALHOST.into(),
+                times,
+                pause: Duration::from_millis(200),
+                repeat: repeat.map(Duration::from_millis),
+            };
+            announcement.pauses().iter().map(Duration::as_millis).collect::<Vec<_>>()
+        };
+        assert_eq!(pauses(3, Some(5000)), [200, 200, 5000, 200, 200]);
+        assert_eq!(pauses(1, Some(5000)), [5000]);
+        assert_eq!(pauses(2, None), [200]);
     }
 }

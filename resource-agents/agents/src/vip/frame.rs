@@ -1,9 +1,9 @@
 //! The frames that announce an address to neighbours. Pure.
 //!
 //! Sources: RFC 826 (ARP), RFC 5227 (probe and announcement), RFC 4861 §4.4 and §7.2.6
-//! (neighbour advertisement).
+//! (neighbour advertisement), RFC 4391 §9.2 (ARP over InfiniBand).
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) type Mac = [u8; 6];
 
@@ -42,6 +42,13 @@ pub(super) fn arp(what: Arp, mac: Mac, ip: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
+/// An announcement for InfiniBand, without the link's header. `hardware` has 20 bytes.
+pub(super) fn infiniband_arp(hardware: &[u8], ip: Ipv4Addr) -> Vec<u8> {
+    // InfiniBand, IPv4, lengths of their addresses, request
+    let head = [0, 32, 8, 0, 20, 4, 0, 1];
+    [&head[..], hardware, &ip.octets(), &[0; 20], &ip.octets()].concat()
+}
+
 /// The hardware address that claims `ip` in this frame, if it is an ARP frame from another host.
 pub(super) fn claimed_by(frame: &[u8], ip: Ipv4Addr, own: Mac) -> Option<Mac> {
     let arp = frame.get(14..42)?;
@@ -58,7 +65,7 @@ pub(super) fn advertisement(mac: Mac, ip: Ipv6Addr) -> Vec<u8> {
     message.extend(ip.octets());
     message.extend([2, 1]); // option: the target's hardware address, eight bytes long
     message.extend(mac);
-    let sum = checksum(ip, ALL_NODES, NEXT_HEADER_ICMPV6, &message);
+    let sum = transport_checksum(ip.into(), ALL_NODES.into(), NEXT_HEADER_ICMPV6, &message);
     message[2..4].copy_from_slice(&sum.to_be_bytes());
 
     let mut frame = ethernet(ALL_NODES_MAC, mac, TYPE_IPV6);
@@ -79,14 +86,22 @@ fn ethernet(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
     frame
 }
 
-/// RFC 8200 §8.1: over the pseudo-header and the message, whose own checksum field is zero.
-fn checksum(from: Ipv6Addr, to: Ipv6Addr, next_header: u8, message: &[u8]) -> u16 {
-    debug_assert!(message.len().is_multiple_of(2));
-    let words = |bytes: &[u8]| -> u32 {
-        bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum()
+/// The checksum over the pseudo-header (RFC 9293 §3.1, RFC 8200 §8.1) and the message, whose own
+/// checksum field is zero.
+pub(super) fn transport_checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+    let octets = |ip: IpAddr| match ip {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let mut sum = words(&from.octets()) + words(&to.octets()) + words(message);
-    sum += message.len() as u32 + u32::from(next_header);
+    let length = (message.len() as u16).to_be_bytes();
+    checksum(&[&octets(from), &octets(to), &[0, protocol][..], &length, message].concat())
+}
+
+/// The Internet checksum (RFC 1071).
+pub(super) fn checksum(bytes: &[u8]) -> u16 {
+    debug_assert!(bytes.len().is_multiple_of(2));
+    let words = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let mut sum: u32 = words.sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use resource_agents_netlink::{Address, Link, LinkKind, Route};
 
 /// The configured address, and where to put it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) ip: IpAddr,
     pub(super) prefix_len: Option<u8>,
@@ -19,7 +19,7 @@ pub(super) struct Place {
     pub(super) prefix_len: u8,
 }
 
-fn bits_max(ip: IpAddr) -> u8 {
+pub(super) fn bits_max(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 128 }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn last_of_network(ip: Ipv4Addr, prefix_len: u8) -> Option<Ipv4Addr> 
 }
 
 /// Whether both addresses are in one network of this prefix length.
-fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
+pub(super) fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
     let differing = match (a, b) {
         (IpAddr::V4(a), IpAddr::V4(b)) => (u32::from(a) ^ u32::from(b)).leading_zeros(),
         (IpAddr::V6(a), IpAddr::V6(b)) => (u128::from(a) ^ u128::from(b)).leading_zeros(),
@@ -97,4 +97,4 @@ pub(super) fn find(
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -48,6 +48,15 @@ fn advertisement_is_whole_and_sums_to_zero() {
     let sent = u16::from_be_bytes([frame[56], frame[57]]);
     let mut message = frame[54..].to_vec();
     message[2..4].fill(0);
-    assert_eq!(checksum(ip, ALL_NODES, 58, &message), sent);
-    assert_eq!(checksum(ip, ALL_NODES, 58, &frame[54..]), 0);
+    assert_eq!(transport_checksum(ip.into(), ALL_NODES.into(), 58, &message), sent);
+    assert_eq!(transport_checksum(ip.into(), ALL_NODES.into(), 58, &frame[54..]), 0);
+}
+
+#[test]
+fn infiniband_announcement_has_long_hardware_addresses() {
+    let packet = infiniband_arp(&[7; 20], Ipv4Addr::new(10, 0, 0, 9));
+    assert_eq!(packet.len(), 56);
+    assert_eq!(packet[..8], [0, 32, 8, 0, 20, 4, 0, 1]);
+    assert_eq!((&packet[8..28], &packet[28..32]), (&[7; 20][..], &[10, 0, 0, 9][..]));
+    assert_eq!(packet[52..], [10, 0, 0, 9]);
 }

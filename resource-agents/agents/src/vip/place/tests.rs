@@ -1,6 +1,6 @@
 use super::*;
 
-fn link(index: u32, name: &str, up: bool) -> Link {
+pub(crate) fn link(index: u32, name: &str, up: bool) -> Link {
     Link {
         index,
         name: name.into(),
@@ -9,12 +9,13 @@ fn link(index: u32, name: &str, up: bool) -> Link {
         up,
         carrier: up,
         arp: true,
+        infiniband: None,
         kind: if name == "lo" { LinkKind::Loopback } else { LinkKind::Veth },
         master: None,
     }
 }
 
-fn address(link: u32, text: &str) -> Address {
+pub(crate) fn address(link: u32, text: &str) -> Address {
     let (ip, prefix_len) = text.split_once('/').unwrap();
     Address {
         link,
@@ -26,11 +27,12 @@ fn address(link: u32, text: &str) -> Address {
         dad_failed: false,
         deprecated: false,
         secondary: false,
+        dynamic: false,
         local_scope: false,
     }
 }
 
-fn route(link: u32, text: &str, gateway: Option<&str>) -> Route {
+pub(crate) fn route(link: u32, text: &str, gateway: Option<&str>) -> Route {
     let (ip, prefix_len) = text.split_once('/').unwrap();
     Route {
         destination: Some(ip.parse().unwrap()),

@@ -1,0 +1,135 @@
+//! Tickle ACKs: resets the TCP connections that clients had with an address's previous node.
+//!
+//! A client that only waits for data does not notice the move. The new node cannot send it a valid
+//! reset, as it does not know the sequence numbers. It sends an ACK with wrong ones instead; the
+//! client answers with the right ones (RFC 9293 §3.10.7.4), and the kernel answers that with a reset.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::net::{IpAddr, SocketAddr};
+
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::frame;
+
+/// The number of connections that are tracked for an address. The list is sent to all nodes.
+pub(super) const CONNECTIONS_MAX: usize = 2000;
+/// An empty list. An attribute cannot be empty.
+const NONE: &str = "none";
+
+/// The local port, and the client.
+pub(super) type Connection = (u16, SocketAddr);
+
+/// The connections of this host at each of these addresses, up to [`CONNECTIONS_MAX`].
+pub(super) fn connections(ips: &[IpAddr]) -> Vec<BTreeSet<Connection>> {
+    let mut found = vec![BTreeSet::new(); ips.len()];
+    // A kernel without IPv6 has no such table.
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
+    let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+    for (local, client) in lines.filter_map(|line| open_connection(&line)) {
+        if let Some(at) = ips.iter().position(|ip| *ip == local.ip())
+            && client.ip() != local.ip()
+            && found[at].len() < CONNECTIONS_MAX
+        {
+            found[at].insert((local.port(), client));
+        }
+    }
+    found
+}
+
+/// Both ends of a line of `/proc/net/tcp`, if the client may be waiting: ESTABLISHED or CLOSE_WAIT.
+fn open_connection(line: &str) -> Option<(SocketAddr, SocketAddr)> {
+    let mut fields = line.split_whitespace().skip(1);
+    let (local, client, state) = (fields.next()?, fields.next()?, fields.next()?);
+    matches!(state, "01" | "08").then(|| Some((endpoint(local)?, endpoint(client)?)))?
+}
+
+/// The address is printed as 32-bit words in the host's byte order.
+fn endpoint(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    let mut bytes = Vec::new();
+    for at in (0..address.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
+        Ok(v4) => IpAddr::from(v4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+}
+
+/// `PORT/CLIENT`, separated by spaces.
+pub(super) fn encode(connections: &BTreeSet<Connection>) -> String {
+    let words: Vec<String> =
+        connections.iter().map(|(port, client)| format!("{port}/{client}")).collect();
+    if words.is_empty() { NONE.to_owned() } else { words.join(" ") }
+}
+
+pub(super) fn decode(text: &str) -> Vec<Connection> {
+    let connection = |word: &str| {
+        let (port, client) = word.split_once('/')?;
+        Some((port.parse().ok()?, client.parse().ok()?))
+    };
+    text.split(' ').filter_map(connection).take(CONNECTIONS_MAX).collect()
+}
+
+/// Sends a tickle ACK from `ip`, which has to be on this host, for each connection.
+pub(super) fn send(ip: IpAddr, connections: &[Connection]) -> io::Result<()> {
+    let local = SocketAddr::new(ip, 0);
+    let socket = Socket::new(Domain::for_address(local), Type::RAW, Some(Protocol::TCP))?;
+    socket.set_nonblocking(true)?;
+    // Segments wait in this buffer while the clients' hardware addresses are resolved.
+    socket.set_send_buffer_size(4 << 20)?;
+    socket.bind(&local.into())?;
+    let mut result = Ok(());
+    for (port, client) in connections.iter().filter(|(_, to)| to.is_ipv4() == ip.is_ipv4()) {
+        let to = SocketAddr::new(client.ip(), 0).into();
+        // One unreachable client does not keep the others waiting.
+        result = result.and(socket.send_to(&segment(ip, *port, *client), &to).map(drop));
+    }
+    result
+}
+
+fn segment(ip: IpAddr, port: u16, client: SocketAddr) -> Vec<u8> {
+    const TCP: u8 = 6;
+    let mut segment = [port.to_be_bytes(), client.port().to_be_bytes()].concat();
+    segment.extend([0; 8]); // sequence and acknowledgement numbers
+    segment.extend([0x50, 0x10, 4, 0]); // header of 20 bytes, ACK, window
+    segment.extend([0; 4]);
+    let sum = frame::transport_checksum(ip, client.ip(), TCP, &segment);
+    segment[16..18].copy_from_slice(&sum.to_be_bytes());
+    segment
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn connections_of_this_host_are_found_and_round_trip() {
+        let ip: IpAddr = "127.83.0.9".parse().unwrap();
+        let listener = TcpListener::bind((ip, 0)).unwrap();
+        let server = listener.local_addr().unwrap();
+        let client = TcpStream::connect(server).unwrap();
+        let _accepted = listener.accept().unwrap();
+        let expected = (server.port(), client.local_addr().unwrap());
+        // The table is not read atomically.
+        let found = (0..100).map(|_| connections(&[ip]).remove(0)).find(|all| !all.is_empty());
+        assert_eq!(decode(&encode(&found.unwrap())), [expected]);
+        assert_eq!(decode(&encode(&BTreeSet::new())), []);
+        assert_eq!(decode("80/[fd00::1]:5 x 1/2"), [(80, "[fd00::1]:5".parse().unwrap())]);
+    }
+
+    #[test]
+    fn an_ipv4_client_of_an_ipv6_socket_is_an_ipv4_client() {
+        let words = [[0; 4], [0; 4], [0, 0, 255, 255], [10, 0, 0, 9]];
+        let mapped = words.map(|word| format!("{:08X}", u32::from_ne_bytes(word))).concat();
+        let line = |state| format!(" 0: {mapped}:0050 {mapped}:1000 {state} 0:0");
+        let (local, _) = open_connection(&line("01")).unwrap();
+        assert_eq!(local.to_string(), "10.0.0.9:80");
+        assert_eq!(open_connection(&line("06")), None, "TIME_WAIT");
+    }
+}

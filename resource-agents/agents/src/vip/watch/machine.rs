@@ -1,0 +1,297 @@
+//! What a node makes of its network for one virtual address. Pure.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use resource_agents_netlink::{Address, Link, Route};
+
+use super::damper::{Damper, Fault};
+use crate::vip::announce::has_neighbours;
+use crate::vip::config::{Config, Gateway};
+use crate::vip::gateway::Target;
+use crate::vip::place;
+
+/// The number of pings in a row without a reply that is a fault.
+const MISSED_MAX: u32 = 3;
+/// How long a network manager may take to restore the addresses of a link that has returned.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// When tickle ACKs are sent after the address has arrived. The clients' answers only get here once
+/// the announcements have had their effect, and Linux answers at most two a second.
+const TICKLES_MS: [u64; 4] = [50, 700, 2000, 6000];
+
+#[derive(Default)]
+pub(super) struct Snapshot {
+    pub(super) links: Vec<Link>,
+    pub(super) addresses: Vec<Address>,
+    /// Only if [`Watched::needs_routes`].
+    pub(super) routes: Vec<Route>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Announce(Link, IpAddr),
+    Tickle { ip: IpAddr, is_last: bool },
+}
+
+pub(super) struct Watched {
+    config: Config,
+    /// The interface that was last found. Network managers remove the addresses of one without carrier.
+    nic: Option<String>,
+    /// When it last had no link.
+    link_lost: Option<Duration>,
+    damper: Damper,
+    is_here: bool,
+    announcements: Vec<Duration>,
+    tickles: Vec<Duration>,
+}
+
+impl Watched {
+    /// Continues where `before` was, if that had the same address and interface.
+    pub(super) fn new(config: Config, before: Option<Watched>) -> Watched {
+        match before.filter(|before| before.config.wanted == config.wanted) {
+            Some(before) => Watched { config, ..before },
+            None => Watched {
+                config,
+                nic: None,
+                link_lost: None,
+                damper: Damper::default(),
+                is_here: false,
+                announcements: Vec::new(),
+                tickles: Vec::new(),
+            },
+        }
+    }
+
+    /// The interface that has the address.
+    fn holder<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
+        let wanted = &self.config.wanted;
+        let held = network.addresses.iter().filter(|address| address.ip == wanted.ip);
+        let mut links = held.filter_map(|a| network.links.iter().find(|link| link.index == a.link));
+        links.find(|link| wanted.nic.as_ref().is_none_or(|nic| *nic == link.name))
+    }
+
+    /// The interface that has the address, or would get it, if need be after it was set up.
+    fn link<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
+        let Snapshot { links, addresses, routes } = network;
+        self.holder(network).or_else(|| {
+            let find = |links: &[Link]| place::find(&self.config.wanted, links, addresses, routes);
+            let all_up = links.iter().map(|link| Link { up: true, ..link.clone() });
+            let place = find(links).or_else(|_| find(&all_up.collect::<Vec<_>>())).ok()?;
+            links.iter().find(|link| link.index == place.link.index)
+        })
+    }
+
+    /// `network` has no routes yet.
+    pub(super) fn needs_routes(&self, network: &Snapshot) -> bool {
+        self.config.gateway == Gateway::Default || self.link(network).is_none()
+    }
+
+    /// What to ping.
+    pub(super) fn gateway(&self, network: &Snapshot) -> Option<Target> {
+        if self.config.gateway == Gateway::Unchecked {
+            return None;
+        }
+        let link = self.link(network)?;
+        let ip = match self.config.gateway {
+            Gateway::Given(ip) => ip,
+            _ => {
+                let is_default = |route: &&Route| {
+                    let is_alike = route.ipv6 == self.config.wanted.ip.is_ipv6();
+                    is_alike && route.prefix_len == 0 && route.link == Some(link.index)
+                };
+                network.routes.iter().filter(is_default).min_by_key(|route| route.metric)?.gateway?
+            }
+        };
+        Some(Target { index: link.index, nic: link.name.clone(), ip })
+    }
+
+    fn problem(
+        &mut self,
+        now: Duration,
+        network: &Snapshot,
+        missed: impl Fn(&Target) -> u32,
+    ) -> Option<String> {
+        let found = self.link(network);
+        let remembered = || network.links.iter().find(|l| Some(&l.name) == self.nic.as_ref());
+        // An interface that does not exist is not a fault: an earlier resource may create it.
+        let link = found.or_else(remembered)?;
+        let name = self.nic.insert(link.name.clone()).clone();
+        if self.config.follow_carrier {
+            if !link.up || !link.carrier {
+                self.link_lost = Some(now);
+                let what = if link.up { "has no carrier" } else { "is down" };
+                return Some(format!("{name} {what}"));
+            }
+            if found.is_none() && self.link_lost.is_some_and(|at| now < at + RESTORE_TIMEOUT) {
+                return Some(format!("{name} has no address in that network"));
+            }
+        }
+        match self.gateway(network) {
+            None if self.config.gateway == Gateway::Unchecked => None,
+            None => Some(format!("{name} has no route to a gateway")),
+            Some(target) => (missed(&target) >= MISSED_MAX)
+                .then(|| format!("the gateway {} does not answer on {name}", target.ip)),
+        }
+    }
+
+    /// Takes the present state of the network. `missed` counts the pings since the last reply.
+    pub(super) fn step(
+        &mut self,
+        now: Duration,
+        network: &Snapshot,
+        missed: impl Fn(&Target) -> u32,
+    ) -> Vec<Action> {
+        let (problem, was_failing) = (self.problem(now, network, missed), self.damper.is_failing());
+        self.damper.observe(now, problem);
+        let holder = self.holder(network);
+        let was_here = std::mem::replace(&mut self.is_here, holder.is_some());
+        let Some(link) = holder else {
+            self.announcements.clear();
+            self.tickles.clear();
+            return Vec::new();
+        };
+        if was_failing && !self.damper.is_failing() {
+            self.announce_again(now);
+        }
+        if !was_here && self.config.tickle {
+            self.tickles = TICKLES_MS.map(|ms| now + Duration::from_millis(ms)).to_vec();
+        }
+        let (ip, mut actions) = (self.config.wanted.ip, Vec::new());
+        if take_due(&mut self.announcements, now) && link.carrier && has_neighbours(link) {
+            actions.push(Action::Announce(link.clone(), ip));
+        }
+        if take_due(&mut self.tickles, now) {
+            actions.push(Action::Tickle { ip, is_last: self.tickles.is_empty() });
+        }
+        actions
+    }
+
+    /// Plans the announcements of a start once more. They are dropped if the address is not here.
+    pub(super) fn announce_again(&mut self, now: Duration) {
+        let Config { announcements, pause, repeat, .. } = self.config;
+        let starts = [Some(now), repeat.map(|delay| now + delay + pause * announcements)];
+        let series = |start| (0..announcements).map(move |number| start + pause * number);
+        self.announcements = starts.into_iter().flatten().flat_map(series).collect();
+    }
+
+    pub(super) fn fault(&self) -> Option<Fault> {
+        self.damper.fault()
+    }
+
+    /// The address, if the other nodes need to know its connections.
+    pub(super) fn tracked(&self) -> Option<IpAddr> {
+        (self.is_here && self.config.tickle).then_some(self.config.wanted.ip)
+    }
+
+    /// When the next step is due, even if nothing changes.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.announcements.iter().chain(&self.tickles).copied().chain(self.damper.deadline()).min()
+    }
+}
+
+fn take_due(times: &mut Vec<Duration>, now: Duration) -> bool {
+    let count = times.len();
+    times.retain(|at| *at > now);
+    times.len() < count
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ocf::Context;
+    use crate::vip::METADATA;
+    use crate::vip::place::tests::{address, link, route};
+
+    fn watched(params: &str) -> Watched {
+        let pairs = format!("ip=10.0.0.100 {params}");
+        let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
+        let variables = pairs.map(|(name, value)| (format!("OCF_RESKEY_{name}"), value.to_owned()));
+        let context = Context::new(variables.collect(), "monitor", &METADATA);
+        Watched::new(Config::of(&context).unwrap(), None)
+    }
+
+    /// `eth0` is in the address's network; `eth1` is down.
+    fn network() -> Snapshot {
+        Snapshot {
+            links: vec![link(2, "eth0", true), link(3, "eth1", false)],
+            addresses: vec![address(2, "10.0.0.1/24"), address(3, "10.1.0.1/24")],
+            routes: vec![route(2, "0.0.0.0/0", Some("10.0.0.254"))],
+        }
+    }
+
+    fn problem(watched: &mut Watched, network: &Snapshot, missed: u32) -> String {
+        watched.problem(Duration::ZERO, network, |_| missed).unwrap_or_default()
+    }
+
+    /// The times of the actions from `from` on, in milliseconds.
+    fn times(watched: &mut Watched, network: &Snapshot, from: u64) -> Vec<u128> {
+        let (mut next, mut times) = (Some(Duration::from_millis(from)), Vec::new());
+        while let Some(now) = next {
+            times.extend(watched.step(now, network, |_| 0).iter().map(|_| now.as_millis()));
+            next = watched.deadline();
+        }
+        times
+    }
+
+    #[test]
+    fn only_the_link_of_the_address_counts() {
+        let mut network = network();
+        assert_eq!(problem(&mut watched(""), &network, 0), "");
+        assert_eq!(problem(&mut watched("nic=eth1"), &network, 0), "eth1 is down");
+        assert_eq!(problem(&mut watched("ip=10.1.0.100"), &network, 0), "eth1 is down");
+        assert_eq!(problem(&mut watched("nic=vlan7"), &network, 0), "");
+        network.links[0].carrier = false;
+        assert_eq!(problem(&mut watched(""), &network, 0), "eth0 has no carrier");
+        assert_eq!(problem(&mut watched("follow_carrier=false"), &network, 0), "");
+    }
+
+    #[test]
+    fn a_link_whose_addresses_are_removed_with_its_carrier_is_remembered() {
+        let (mut vip, mut network) = (watched(""), network());
+        assert_eq!(problem(&mut vip, &network, 0), "");
+        network.links[0].carrier = false;
+        let own = network.addresses.remove(0);
+        assert_eq!(problem(&mut vip, &network, 0), "eth0 has no carrier");
+        network.links[0].carrier = true;
+        assert_eq!(problem(&mut vip, &network, 0), "eth0 has no address in that network");
+        network.addresses.push(own);
+        assert_eq!(problem(&mut vip, &network, 0), "");
+    }
+
+    #[test]
+    fn a_silent_gateway_is_a_fault_only_on_request() {
+        let mut network = network();
+        assert_eq!(problem(&mut watched(""), &network, 9), "");
+        assert_eq!(problem(&mut watched("check_gateway=true"), &network, 2), "");
+        let silent = problem(&mut watched("check_gateway=true"), &network, 3);
+        assert_eq!(silent, "the gateway 10.0.0.254 does not answer on eth0");
+        network.routes.clear();
+        let lacking = problem(&mut watched("check_gateway=true"), &network, 0);
+        assert_eq!(lacking, "eth0 has no route to a gateway");
+        assert!(problem(&mut watched("check_gateway=10.0.0.7"), &network, 3).contains("10.0.0.7"));
+    }
+
+    #[test]
+    fn only_the_holder_announces_after_a_change_of_members_or_when_its_link_returns() {
+        let (mut vip, mut network) = (watched("arp_count=2"), network());
+        vip.announce_again(Duration::ZERO);
+        assert_eq!(times(&mut vip, &network, 0), [0; 0]);
+        network.addresses.push(address(2, "10.0.0.100/24"));
+        assert_eq!(times(&mut vip, &network, 0), [0; 0], "the agent announces a start");
+        vip.announce_again(Duration::ZERO);
+        assert_eq!(times(&mut vip, &network, 0), [0, 200, 5400, 5600]);
+        network.links[0].carrier = false;
+        assert_eq!(times(&mut vip, &network, 10_000), [0; 0]);
+        network.links[0].carrier = true;
+        assert_eq!(times(&mut vip, &network, 20_000), [20_000, 20_200, 25_400, 25_600]);
+    }
+
+    #[test]
+    fn clients_are_tickled_when_the_address_arrives() {
+        let (mut vip, mut network) = (watched("tickle=true"), network());
+        assert_eq!((times(&mut vip, &network, 0), vip.tracked()), (vec![], None));
+        network.addresses.push(address(2, "10.0.0.100/24"));
+        assert_eq!(times(&mut vip, &network, 1000), [1050, 1700, 3000, 7000]);
+        assert!(vip.tracked().is_some());
+    }
+}
