@@ -11,6 +11,7 @@ mod order;
 mod orders;
 mod ticket;
 mod unfencing;
+mod unreachable;
 
 use cib_model::{Constraint, ResourceSet, Role, Str, TicketState};
 use fixedbitset::FixedBitSet;
@@ -66,6 +67,7 @@ impl Constrained {
         constrained.unpack_constraints();
         constrained.apply_node_criteria();
         constrained.avoid_failed_unfencing();
+        constrained.avoid_unreachable_nodes();
         constrained.create_internal_constraints();
         constrained.handle_config_changes();
         constrained

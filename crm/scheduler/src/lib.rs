@@ -30,6 +30,7 @@ mod notes;
 mod ordering;
 pub mod overview;
 mod plan;
+pub mod reachability;
 mod reasons;
 mod status;
 

@@ -233,6 +233,7 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
             format!("{name} could not be unfenced; 'systole stonith history' has the reason"),
             None,
         ),
+        Reason::Unreachable(text) => (text.to_string(), None),
         Reason::Colocation(constraint) => colocation(plan, rsc, constraint),
     }
 }

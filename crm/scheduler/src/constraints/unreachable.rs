@@ -1,0 +1,136 @@
+//! Keeps resources off nodes where clients could not reach them, unless no better node can run them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::{INFINITY, Role, Str, parse_score};
+
+use super::{Coloc, Constrained};
+use crate::base::{NodeIx, RscFlags, RscIx};
+use crate::reachability::{PREFIX, Unreachable};
+use crate::reasons::Reason;
+
+/// What nodes report about a resource: whether it is confirmed, and the explanation.
+type Reports = Vec<(NodeIx, bool, Str)>;
+
+/// Resources that can only move together.
+#[derive(Default)]
+struct Unit {
+    /// Primitives and groups.
+    members: BTreeSet<RscIx>,
+    /// Clones that they need on their node, and whether in the promoted role.
+    clones: BTreeSet<(RscIx, bool)>,
+}
+
+impl Constrained {
+    pub(super) fn avoid_unreachable_nodes(&mut self) {
+        let mut reports = self.unreachable_reports();
+        while let Some(&first) = reports.keys().next() {
+            let unit = self.unit_of(first);
+            let found: Reports =
+                unit.members.iter().filter_map(|rsc| reports.remove(rsc)).flatten().collect();
+            let is_reported = |node| found.iter().any(|report| report.0 == node);
+            let is_confirmed = |node| found.iter().any(|report| report.0 == node && report.1);
+            let mut nodes = self.node_order.iter();
+            let has_better = nodes.any(|node| !is_reported(*node) && self.suits(&unit, *node));
+            let home = self[first].active.first().copied().filter(|node| self.suits(&unit, *node));
+            if !has_better && home.is_none() {
+                // A node that clients cannot reach now is still better than none.
+                continue;
+            }
+            // If it has failed as well, a restart there would fail too, and need a cleanup.
+            let has_failed = unit.members.iter().any(|rsc| self[*rsc].is(RscFlags::FAILED));
+            let stays = home.filter(|node| !has_better || !(has_failed || is_confirmed(*node)));
+            let banned: Vec<RscIx> = (unit.members.iter().copied())
+                .filter(|rsc| self[*rsc].parent.is_none_or(|group| !unit.members.contains(&group)))
+                .collect();
+            for (node, _, text) in found.iter().filter(|report| Some(report.0) != stays) {
+                for rsc in &banned {
+                    let why = Reason::Unreachable(text.clone());
+                    self.resource_location(*rsc, Some(*node), -INFINITY, why);
+                }
+            }
+        }
+    }
+
+    fn unreachable_reports(&self) -> BTreeMap<RscIx, Reports> {
+        let mut by_id: BTreeMap<&str, Reports> = BTreeMap::new();
+        for node in self.node_order.iter().copied().filter(|node| self[*node].online) {
+            for (name, value) in self[node].attrs.iter() {
+                let Some(id) = name.strip_prefix(PREFIX) else { continue };
+                let Unreachable { is_confirmed, reason } = Unreachable::parse(value);
+                let text = format!("clients could not reach {id} there: {reason}");
+                by_id.entry(id).or_default().push((node, is_confirmed, text.as_str().into()));
+            }
+        }
+        if by_id.is_empty() {
+            return BTreeMap::new();
+        }
+        let all = (0..self.rscs.len()).map(|at| RscIx(at as u32));
+        let single = all.filter(|rsc| self.is_primitive(*rsc) && self.replicated(*rsc).is_none());
+        single.filter_map(|rsc| Some((rsc, by_id.remove(&*self[rsc].id)?))).collect()
+    }
+
+    /// The clone or bundle that a resource is, or is part of.
+    fn replicated(&self, rsc: RscIx) -> Option<RscIx> {
+        let top = self.top_of(rsc, true);
+        (!self.is_primitive(top) && !self.is_group(top)).then_some(top)
+    }
+
+    /// Follows groups and mandatory colocations. A clone only ties resources to each other by its
+    /// promoted role.
+    fn unit_of(&self, first: RscIx) -> Unit {
+        let mut unit = Unit::default();
+        let mut next = vec![(first, Role::Unknown)];
+        while let Some((rsc, role)) = next.pop() {
+            let clone = self.replicated(rsc).map(|clone| (clone, role == Role::Promoted));
+            let is_new = match clone {
+                Some(clone) => unit.clones.insert(clone) && clone.1,
+                None => unit.members.insert(rsc),
+            };
+            if !is_new {
+                continue;
+            }
+            let ties = |coloc: &Coloc, own: Role| {
+                let applies = clone.is_none() || own == Role::Promoted;
+                applies && coloc.score >= INFINITY && &*coloc.attr == "#uname"
+            };
+            let constraints = self.constraints_of(rsc);
+            let primaries = constraints.this_with.iter().map(|at| &self.colocs[*at]);
+            let primaries = primaries.filter(|c| ties(c, c.dependent_role));
+            next.extend(primaries.map(|c| (c.primary, c.primary_role)));
+            let dependents = constraints.with_this.iter().map(|at| &self.colocs[*at]);
+            let dependents = dependents.filter(|c| c.influence && ties(c, c.primary_role));
+            next.extend(dependents.map(|c| (c.dependent, c.dependent_role)));
+            let group = self[rsc].parent.unwrap_or(rsc);
+            if clone.is_none() && self.is_group(group) && self[group].group_colocated {
+                let all = self[group].children.iter().chain([&group]);
+                next.extend(all.map(|member| (*member, Role::Unknown)));
+            }
+        }
+        unit
+    }
+
+    /// Whether a node can run all of a unit that can run anywhere.
+    fn suits(&self, unit: &Unit, node: NodeIx) -> bool {
+        let allows = |rsc: RscIx| {
+            let resource = &self[rsc];
+            if !resource.is(RscFlags::MANAGED) && !resource.active.is_empty() {
+                return resource.active.contains(&node);
+            }
+            resource.allowed.get(node).is_some_and(|slot| slot.score >= 0)
+                || self.is_disabled(rsc)
+                || !self.any_available(&resource.allowed)
+        };
+        let mut clones = unit.clones.iter();
+        self.available(node)
+            && unit.members.iter().all(|rsc| allows(*rsc))
+            && clones.all(|(rsc, promoted)| allows(*rsc) && (!promoted || self.scores(*rsc, node)))
+    }
+
+    /// Whether the agent of a clone has given the node a promotion score.
+    fn scores(&self, rsc: RscIx, node: NodeIx) -> bool {
+        let score = self.attr(node, &format!("master-{}", self[rsc].def.id)).and_then(parse_score);
+        score.is_some_and(|score| score >= 0)
+            || self[rsc].children.iter().any(|child| self.scores(*child, node))
+    }
+}

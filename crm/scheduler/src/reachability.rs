@@ -1,0 +1,33 @@
+//! The node attribute with which a node says that clients could not reach a resource there.
+//!
+//! The daemon sets it for virtual IP addresses. Its name is [`PREFIX`] and the resource's id, and its
+//! value is `suspected: REASON` or `confirmed: REASON`.
+
+use std::fmt;
+
+/// Begins the attribute's name.
+pub const PREFIX: &str = "#unreachable-";
+
+/// The attribute's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unreachable<'a> {
+    /// If it is, the resource leaves the node. Otherwise it may stay there, but does not move there.
+    pub is_confirmed: bool,
+    /// For example "eth0 has no carrier".
+    pub reason: &'a str,
+}
+
+impl<'a> Unreachable<'a> {
+    /// A value in another form counts as suspected.
+    pub fn parse(value: &'a str) -> Unreachable<'a> {
+        let (state, reason) = value.split_once(':').unwrap_or(("", value));
+        Unreachable { is_confirmed: state == "confirmed", reason: reason.trim() }
+    }
+}
+
+impl fmt::Display for Unreachable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = if self.is_confirmed { "confirmed" } else { "suspected" };
+        write!(f, "{state}: {}", self.reason)
+    }
+}
