@@ -37,6 +37,8 @@ const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
 const DEADLOCK_CHECK: Duration = Duration::from_secs(1);
 /// The pause between two queries of a unit whose state is about to change.
 const LOOK: Duration = Duration::from_millis(200);
+/// A service that fails within this time after its start job has failed to start.
+const SETTLE: Duration = Duration::from_millis(100);
 
 /// A queued job: id, unit, type, state, and the object paths of the job and the unit.
 type Job = (u32, String, String, String, OwnedObjectPath, OwnedObjectPath);
@@ -151,7 +153,13 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
             }
             match job(&manager, action, unit).await?.as_str() {
                 "done" | "skipped" => match take_over(&manager, unit).await? {
-                    Ok(()) => Ok(Outcome::done(code::OK)),
+                    Ok(()) => match early_failure(&bus, &path).await {
+                        None => Ok(Outcome::done(code::OK)),
+                        Some(cause) => broken(format!(
+                            "{unit} failed right after its start ({cause}); {}",
+                            journal(unit)
+                        )),
+                    },
                     Err(error) => broken(error.to_string()),
                 },
                 result => {
@@ -189,6 +197,15 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
         }
         _ => Ok(Outcome::done(code::UNIMPLEMENTED)),
     }
+}
+
+/// Why a service has failed just after its start job, if it has. The job of a `Type=simple` service is
+/// done once the process is forked. Left to the monitor, it would be restarted on the same node.
+async fn early_failure(bus: &Connection, path: &OwnedObjectPath) -> Option<String> {
+    tokio::time::sleep(SETTLE).await;
+    // Other types of units do not have this property.
+    let service = ServiceProxy::builder(bus).path(path).build().await.ok()?;
+    service.result().await.ok().filter(|result| result != "success")
 }
 
 /// A failed unit does not run either; the cluster knows whether it should.

@@ -14,6 +14,8 @@ const SLOW: &str = "[Service]\nType=notify\nNotifyAccess=all\n\
 /// A unit that is never ready.
 const STUCK: &str = "[Service]\nType=notify\nTimeoutStartSec=infinity\nExecStart=/bin/sleep 3333\n";
 const BROKEN: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'exit 3'\n";
+/// Its start job succeeds.
+const SHORT: &str = "[Service]\nExecStart=/bin/false\n";
 const ONCE: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'sleep 1; touch /run/once'\n";
 
 /// An init script with the interface of the Linux Standard Base.
@@ -22,9 +24,14 @@ const SCRIPT: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/old-style ;;\n\
 
 fn start() -> Cluster {
     let mut lab = Lab::cluster("systemd", 3).bmc(Bmc::IpmiSim).systemd();
-    for (name, text) in
-        [("steady", STEADY), ("slow", SLOW), ("stuck", STUCK), ("broken", BROKEN), ("once", ONCE)]
-    {
+    for (name, text) in [
+        ("steady", STEADY),
+        ("slow", SLOW),
+        ("stuck", STUCK),
+        ("broken", BROKEN),
+        ("once", ONCE),
+        ("short", SHORT),
+    ] {
         lab = lab.unit(&format!("{name}.service"), text);
     }
     let lab = lab.persistent("/etc/init.d").content("/etc/init.d/old-style", SCRIPT);
@@ -186,6 +193,8 @@ fn units_that_cannot_run_are_named_with_the_reason() {
     cluster.must("node1", "resource create broken systemd:broken");
     wait_reason(&cluster, "broken_start_0", "broken.service did not start (job failed, exit-code)");
     wait_reason(&cluster, "broken_start_0", "journalctl -u broken.service");
+    cluster.must("node1", "resource create short systemd:short");
+    wait_reason(&cluster, "short_start_0", "failed right after its start (exit-code)");
 
     cluster.must("node1", "resource create absent systemd:absent --force");
     wait_reason(
