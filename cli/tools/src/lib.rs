@@ -11,6 +11,7 @@ macro_rules! complain {
     ($($part:tt)*) => { $crate::print::complain(format_args!("{}\n", format_args!($($part)*))) };
 }
 
+pub mod addresses;
 pub mod agent_state;
 pub mod agents;
 pub mod args;
