@@ -40,6 +40,7 @@ use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::statistics::{self, Durations};
 use crate::turns::Turns;
+use crate::vips::Vips;
 use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::{Options, environment, ipc, libraries, lock, panics, queue};
 
@@ -144,6 +145,7 @@ struct Daemon {
     attribute_file: AttributeFile,
     archive: Archive,
     agents: Agents,
+    vips: Vips,
     remote_nodes: RemoteNodes,
     secrets: Secrets,
     clock: Clock,
@@ -224,6 +226,7 @@ impl Daemon {
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, running.follows_crash)
                 .context("cannot identify the boot of this host")?;
+        let vips = Vips::start(sender.clone(), started.values());
         let node = Node::new(crm_node::Setup {
             local: prepared.local,
             nodes: prepared.nodes.clone(),
@@ -283,6 +286,7 @@ impl Daemon {
             attribute_file,
             archive,
             agents,
+            vips,
             remote_nodes,
             secrets,
             clock,
@@ -330,6 +334,7 @@ impl Daemon {
                 Some(at) => at.since(self.clock.now()).min(BEAT),
                 None => BEAT,
             };
+            let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
             let mut first = None;
             tokio::select! {
                 biased;
@@ -441,6 +446,10 @@ impl Daemon {
             Incoming::Node(input) => self.input(input),
             Incoming::Ring(RingEvent::Node(input)) => {
                 self.views += u64::from(matches!(input, Input::View(_)));
+                // Without quorum, this node is about to give its addresses up.
+                if matches!(&input, Input::View(view) if view.quorate) {
+                    self.vips.members_changed();
+                }
                 self.input(input);
             }
             Incoming::Ring(RingEvent::Ready) => self.ring.flush(),

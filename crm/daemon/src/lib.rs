@@ -45,6 +45,7 @@ mod statistics;
 mod systemd;
 mod tasks;
 mod turns;
+mod vips;
 mod watch;
 mod watchdog;
 

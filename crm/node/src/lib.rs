@@ -306,6 +306,8 @@ pub enum Input {
     Load(Load),
     /// An event on this host suggests that something has failed.
     CheckNow(Suspect),
+    /// What the driver has found out about this host, in place of what it has found before.
+    Observed(Vec<Observed>),
     /// Leave the cluster in an orderly way.
     Shutdown,
     /// A failure after which the node cannot go on.
@@ -313,6 +315,17 @@ pub enum Input {
         /// A sentence that describes it.
         reason: String,
     },
+}
+
+/// Attributes of the local node that the driver determines.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observed {
+    /// Begins their names. Other attributes with this prefix are removed.
+    pub prefix: &'static str,
+    /// They are not written to the CIB.
+    pub private: bool,
+    /// The values, by the rest of the name.
+    pub values: BTreeMap<String, String>,
 }
 
 /// What a node wants to be done.

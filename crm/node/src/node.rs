@@ -9,6 +9,7 @@ mod ending;
 mod kept;
 mod log;
 mod names;
+mod observed;
 mod ping;
 mod remote;
 mod removal;
@@ -33,6 +34,7 @@ use membership_base::{Delivered, Instant, NodeId, View};
 
 use self::barrier::Barrier;
 use self::names::Names;
+use self::observed::Observations;
 use self::ping::Pings;
 use self::remote::Remotes;
 use self::secrets::Secrets;
@@ -114,6 +116,7 @@ pub struct Node {
     asked_logs: BTreeMap<log::Span, log::Asked>,
     barrier: Barrier,
     pings: Pings,
+    observations: Observations,
     /// The node has left the ring and is stopping its resources: see [`Node::end`].
     ending: bool,
     /// The node is leaving because it could not write the CIB.
@@ -182,6 +185,7 @@ impl Node {
             asked_logs: BTreeMap::new(),
             barrier: Barrier::default(),
             pings: Pings::default(),
+            observations: Observations::default(),
             ending: false,
             disk_failed: false,
             effects: VecDeque::new(),
@@ -270,6 +274,7 @@ impl Node {
             Input::CheckNow(suspect) => {
                 self.executor.handle(now, crm_executor::Input::CheckNow(suspect));
             }
+            Input::Observed(observed) => self.observed(observed),
             Input::Shutdown => self.shut_down(now),
         }
         self.settle(now);
@@ -557,6 +562,7 @@ impl Node {
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
                 if is_own {
                     self.keep_attributes();
+                    self.observations.is_stale = true;
                 }
             }
             Ok(Message::Fencer(message)) => {
@@ -643,6 +649,7 @@ impl Node {
                 break;
             }
         }
+        self.publish_observations();
         while self.waiting_replies.front().is_some_and(|(at, ..)| *at <= self.own_delivered) {
             if let Some((_, id, response)) = self.waiting_replies.pop_front() {
                 self.reply(id, response);

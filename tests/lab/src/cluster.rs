@@ -17,6 +17,10 @@ const FOLDERS: &[&str] = &[
 /// Where the native agents are installed.
 const AGENTS: &str = "/usr/lib/ocf/resource.d/systole";
 
+/// A command for a node, before its daemon starts: adds a link in the network of the BMCs, for up to
+/// nine nodes.
+pub const ADD_SECOND_LINK: &str = r"sed -i '/ring1_addr/d; s/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' /etc/corosync/corosync.conf";
+
 /// The `systole` binary: `SYSTOLE_BIN`, or the one built next to the running test.
 pub fn systole() -> PathBuf {
     if let Some(path) = std::env::var_os("SYSTOLE_BIN") {

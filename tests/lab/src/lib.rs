@@ -34,7 +34,7 @@ mod watchdogs;
 mod web;
 
 pub use certificates::Certificates;
-pub use cluster::systole;
+pub use cluster::{ADD_SECOND_LINK, systole};
 pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};

@@ -62,6 +62,7 @@ mod tools;
 mod traces;
 mod verbs;
 mod vip;
+mod vip_links;
 mod votes_only;
 mod watchdog;
 mod web;

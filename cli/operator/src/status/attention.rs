@@ -8,6 +8,7 @@ use crm_api::{Info, Membership};
 use crm_fencer::{Record, State};
 use crm_history::Absence;
 use crm_scheduler::overview::{Overview, lacks_promoted};
+use crm_scheduler::reachability::{self, Unreachable};
 
 use super::{Fencing, Node, RETRIED, VOTES_ONLY};
 use crate::time;
@@ -105,8 +106,30 @@ pub(super) fn attention(
             "{id} is running, but no instance of it is promoted: see 'systole explain {id}'."
         ));
     }
+    out.extend(unreachable(view));
     out.extend(problems(view));
     out
+}
+
+/// Nodes where clients cannot reach an address, with all addresses that have the same reason.
+fn unreachable(view: &Overview) -> Vec<String> {
+    let mut found: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for node in view.nodes.iter().filter(|node| node.online) {
+        for (name, value) in &node.attrs {
+            let Some(id) = name.strip_prefix(reachability::PREFIX) else { continue };
+            if let Unreachable { is_confirmed: true, reason } = Unreachable::parse(value) {
+                found.entry((&node.name, reason)).or_default().push(id);
+            }
+        }
+    }
+    let text = |((node, reason), ids): ((&str, &str), Vec<&str>)| {
+        format!(
+            "Clients cannot reach {} on {node}: {reason}. The node is only used for that if no other \
+             can be; check its cable and switch port. No cleanup is needed.",
+            ids.join(", ")
+        )
+    };
+    found.into_iter().map(text).collect()
 }
 
 /// Why the DC's transitions do not complete, if they do not.

@@ -37,6 +37,7 @@ impl Driver for Daemon {
         if let Save::Whole(cib) = &save {
             self.archive.fact(wall_ms(), Fact::Configuration(Arc::clone(cib)));
         }
+        self.vips.configuration_changed();
         let port = cib_model::remote_port(self.node.cib().root());
         self.remote.listen_on(port, &self.environment);
         let (files, sender) = (Arc::clone(&self.files), self.sender.clone());

@@ -1,0 +1,76 @@
+//! Keeps the attributes that the driver derives from the host's network equal to what it has found.
+//!
+//! They are compared rather than sent once: a daemon that follows a crash inherits outdated values, and
+//! the cluster removes a node's attributes on several occasions.
+
+use std::collections::BTreeMap;
+
+use crm_attributes::{Change, Message, Update};
+
+use super::Node;
+use crate::Observed;
+
+#[derive(Default)]
+pub(super) struct Observations {
+    observed: Vec<Observed>,
+    /// Whether the attributes may differ from them.
+    pub(super) is_stale: bool,
+    /// The number of this node's last message with updates. The table lacks them until it is delivered.
+    sent: u64,
+}
+
+impl Node {
+    pub(super) fn observed(&mut self, observed: Vec<Observed>) {
+        self.observations.observed = observed;
+        self.observations.is_stale = true;
+    }
+
+    pub(super) fn publish_observations(&mut self) {
+        let Observations { observed, is_stale, sent } = &self.observations;
+        let is_due = *is_stale && !observed.is_empty() && self.own_delivered >= *sent;
+        if !is_due || !self.view.members.contains(&self.setup.local) || !self.is_synced() {
+            return;
+        }
+        let node = self.name();
+        let own = self.attributes.all().filter(|(_, of, _)| *of == node);
+        let own: BTreeMap<&str, &str> = own.map(|(name, _, value)| (name, value)).collect();
+        let updates: Vec<Update> = observed.iter().flat_map(|o| updates(node, o, &own)).collect();
+        self.observations.is_stale = false;
+        if !updates.is_empty() {
+            self.send(crate::Message::Attributes(Message::Update(updates)));
+            self.observations.sent = self.own_sent;
+        }
+    }
+}
+
+fn updates(node: &str, observed: &Observed, own: &BTreeMap<&str, &str>) -> Vec<Update> {
+    let Observed { prefix, private, values } = observed;
+    let is_over = |name: &str| name.strip_prefix(prefix).is_some_and(|id| !values.contains_key(id));
+    let over = own.keys().filter(|name| is_over(name));
+    let over = over.map(|name| Update::new(node, name, Change::Delete));
+    let named = values.iter().map(|(id, value)| (format!("{prefix}{id}"), value.as_str()));
+    let changed = named.filter(|(name, value)| own.get(name.as_str()) != Some(value));
+    let changed = changed.map(|(name, value)| Update::set(node, &name, value));
+    over.chain(changed).map(|update| Update { private: *private, ..update }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_differences_under_the_prefix_are_sent() {
+        let values = [("same", "1"), ("changed", "2"), ("new", "3")];
+        let values = values.map(|(id, value)| (id.to_owned(), value.to_owned())).into();
+        let own = [("#x-same", "1"), ("#x-changed", "1"), ("#x-over", "1"), ("other", "1")].into();
+        let expected = [
+            Update::new("a", "#x-over", Change::Delete),
+            Update::set("a", "#x-changed", "2"),
+            Update::set("a", "#x-new", "3"),
+        ];
+        assert_eq!(
+            updates("a", &Observed { prefix: "#x-", private: false, values }, &own),
+            expected
+        );
+    }
+}
