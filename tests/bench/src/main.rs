@@ -23,6 +23,7 @@ mod status;
 mod steps;
 mod testbed;
 mod tools;
+mod vip;
 
 use std::process::Command;
 
@@ -52,6 +53,8 @@ enum Verb {
     Remotes(remotes::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
     Tools(tools::Args),
+    /// Outage of a virtual IP address beside keepalived, for three faults. Needs root and keepalived
+    Vip(vip::Args),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -67,6 +70,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Previews(args) => previews::run(&args),
         Verb::Remotes(args) => remotes::run(&args),
         Verb::Tools(args) => tools::run(&args),
+        Verb::Vip(args) => vip::run(&args),
     }
 }
 

@@ -8,7 +8,8 @@ use crate::stack::Stack;
 
 /// A quantity that was measured several times.
 struct Figure {
-    stack: Stack,
+    /// The name of what was measured.
+    stack: &'static str,
     name: String,
     /// `s`, `KiB` or `MiB`; empty for a count.
     unit: &'static str,
@@ -51,7 +52,14 @@ pub(crate) struct Report {
 
 impl Report {
     /// Adds a value to a stack's figure of this name. Figures of the same name stay together.
-    pub(crate) fn add(&mut self, stack: Stack, name: &str, unit: &'static str, value: f64) {
+    pub(crate) fn add(
+        &mut self,
+        stack: impl Into<&'static str>,
+        name: &str,
+        unit: &'static str,
+        value: f64,
+    ) {
+        let stack = stack.into();
         if let Some(figure) = self.figures.iter_mut().find(|f| f.stack == stack && f.name == name) {
             figure.values.push(value);
             return;
@@ -61,7 +69,7 @@ impl Report {
         self.figures.insert(at, Figure { stack, name: name.to_owned(), unit, values: vec![value] });
     }
 
-    pub(crate) fn add_time(&mut self, stack: Stack, name: &str, time: Duration) {
+    pub(crate) fn add_time(&mut self, stack: impl Into<&'static str>, name: &str, time: Duration) {
         self.add(stack, name, "s", time.as_secs_f64());
     }
 
@@ -78,7 +86,7 @@ impl Report {
         let width = self.figures.iter().map(|figure| figure.name.chars().count()).max();
         let width = width.unwrap_or_default();
         let mut text = format!(
-            "{:width$}  {:9}  {:>4}  {:>9}  {:>9}  {:>9}  {:>4}\n",
+            "{:width$}  {:10}  {:>4}  {:>9}  {:>9}  {:>9}  {:>4}\n",
             "", "stack", "unit", "median", "lowest", "highest", "runs"
         );
         for figure in &self.figures {
@@ -90,9 +98,9 @@ impl Report {
             };
             let [median, lowest, highest] = [median, *lowest, *highest].map(|v| figure.shown(v));
             text.push_str(&format!(
-                "{:width$}  {:9}  {:>4}  {median:>9}  {lowest:>9}  {highest:>9}  {:>4}\n",
+                "{:width$}  {:10}  {:>4}  {median:>9}  {lowest:>9}  {highest:>9}  {:>4}\n",
                 figure.name,
-                figure.stack.name(),
+                figure.stack,
                 figure.unit,
                 values.len()
             ));
@@ -100,7 +108,7 @@ impl Report {
         text
     }
 
-    /// The same with all values: Systole's in `figures`, Pacemaker's in `baseline`.
+    /// The same with all values: Systole's in `figures`, the others in `baseline`.
     fn json(&self) -> Value {
         let figure = |figure: &Figure| {
             json!({
@@ -110,10 +118,11 @@ impl Report {
                 "values": figure.values,
             })
         };
-        let of = |stack| -> Vec<Value> {
-            self.figures.iter().filter(|figure| figure.stack == stack).map(figure).collect()
+        let of = |is_ours: bool| -> Vec<Value> {
+            let wanted = |figure: &&Figure| (figure.stack == Stack::Systole.name()) == is_ours;
+            self.figures.iter().filter(wanted).map(figure).collect()
         };
-        json!({ "figures": of(Stack::Systole), "baseline": of(Stack::Pacemaker) })
+        json!({ "figures": of(true), "baseline": of(false) })
     }
 }
 
@@ -144,7 +153,7 @@ mod tests {
         report.add(Stack::Systole, "first", "s", 1.0);
         report.add(Stack::Systole, "second", "s", 2.0);
         report.add(Stack::Pacemaker, "first", "s", 3.0);
-        assert_eq!(report.figures[1].stack, Stack::Pacemaker);
+        assert_eq!(report.figures[1].stack, "Pacemaker");
         assert_eq!(report.json()["baseline"][0]["median"], 3.0);
         assert_eq!(report.json()["figures"][0]["median"], 1.0);
     }

@@ -20,6 +20,12 @@ impl Stack {
     }
 }
 
+impl From<Stack> for &'static str {
+    fn from(stack: Stack) -> Self {
+        stack.name()
+    }
+}
+
 #[derive(clap::Args)]
 pub(crate) struct Stacks {
     /// The stacks to measure [default: both, if Pacemaker is available]
