@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use cib_model::EXIT_REASON_MAX;
 use crm_executor::Operation;
 use crm_fencer::{
     AGENT_FOLDERS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks,
@@ -14,6 +15,7 @@ use crm_fencer::{
 use crm_node::AgentFailure;
 use crm_settings::environment::{Environment, VARIABLES};
 use fence_agents_sbd::disks_named;
+use text_base::shortened;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -85,7 +87,10 @@ pub(crate) async fn run(
 ) -> Result<String, AgentFailure> {
     let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
     let (mut command, mut options) = (command(agent).map_err(missing)?, options);
-    prepare(agent, &mut command, &mut options, ENVIRONMENT.get_or_init(environment::read));
+    if ENVIRONMENT.get().is_none() {
+        use_environment(&environment::read().map_err(|error| error.to_string())?);
+    }
+    prepare(agent, &mut command, &mut options, ENVIRONMENT.get_or_init(Environment::default));
     call(agent, command, options, secrets, kill).await
 }
 
@@ -131,7 +136,7 @@ async fn call(
         Some(code) => {
             let said = [&ended.stderr, &ended.stdout].map(|text| complaints::masked(secrets, text));
             let reason = match said.iter().find_map(|text| complaint(text)) {
-                Some(line) => text_base::shortened(line, cib_model::EXIT_REASON_MAX).into_owned(),
+                Some(line) => shortened(line, EXIT_REASON_MAX).into_owned(),
                 None => format!("{agent} ended with code {code}"),
             };
             complaints::log_device(
@@ -144,7 +149,8 @@ async fn call(
         }
         None => {
             let said = complaints::masked(secrets, &ended.stderr);
-            let said = complaint(&said).map(|line| format!(": {line}")).unwrap_or_default();
+            let said = complaint(&said).map(|line| shortened(line, EXIT_REASON_MAX));
+            let said = said.map(|line| format!(": {line}")).unwrap_or_default();
             Err(format!("{agent} {KILLED}{said}").into())
         }
     }
