@@ -33,6 +33,13 @@ pub fn problems(doc: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
     new_problems(&Doc::new("cib"), doc, node_addresses)
 }
 
+/// Adds what a change introduces on this host, unless an agent has reported it already.
+pub(crate) fn add_new_problems(found: &mut Vec<String>, before: &Doc, after: &Doc) {
+    let mut new = new_problems(before, after, &node_address);
+    new.retain(|text| !found.contains(text));
+    found.extend(new);
+}
+
 /// Those about addresses that resources have in `after` but not in `before`.
 pub fn new_problems(before: &Doc, after: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
     let old = claims(before);

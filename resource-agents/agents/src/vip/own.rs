@@ -78,8 +78,8 @@ pub(super) fn reason(context: &Context, wanted: &Wanted, network: &mut Network) 
 
 /// Remote nodes and containers have no such file. The daemon reports one that is invalid.
 pub(super) fn in_corosync_conf(ip: IpAddr, resolve: bool) -> Option<String> {
-    let text = fs::read(COROSYNC_CONF).ok()?;
-    let config = membership_conf::parse(&String::from_utf8_lossy(&text)).ok()?;
+    let text = text_files::read(Path::new(COROSYNC_CONF)).ok()?;
+    let config = membership_conf::parse(&text).ok()?;
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     ring_address(&config, ip, |name| if resolve { cached(name, deadline) } else { Vec::new() })
 }
