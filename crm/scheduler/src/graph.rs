@@ -22,7 +22,11 @@ pub(crate) fn number(action: ActionIx) -> u32 {
 impl ActionIx {
     /// The reverse of [`number`].
     pub(crate) fn of(action: &crm_graph::Action) -> ActionIx {
-        ActionIx(action.id - 1)
+        ActionIx::numbered(action.id)
+    }
+
+    fn numbered(number: u32) -> ActionIx {
+        ActionIx(number - 1)
     }
 }
 
@@ -83,6 +87,7 @@ impl Graph<'_> {
         self.add_outside();
         if self.config.under_way {
             self.stop_dependents_first();
+            self.finish_starts_before_demotions();
             self.probe_before_interrupting(&mut shared);
         }
         self.transition.detained = self.detained();

@@ -534,6 +534,17 @@ fn a_start_waits_for_a_pending_promotion_and_its_notifications_in_any_order_of_e
     }
 }
 
+#[test]
+fn a_demotion_waits_for_the_pending_start_of_a_dependent_that_stays() {
+    let plan = running(
+        "node a\nnode b\nnode c\nprimitive vip\nprimitive db\nclone dbs db promotable=true\n\
+         order o dbs vip first-action=promote then-action=start\nlocation l vip c 100\n\
+         running db a Promoted\nrunning db b\nrunning db c\nattr a master-db=1\n\
+         attr b master-db=100\nunknown vip c\nhistory vip c start 0 status=-1 rc=193",
+    );
+    assert!(comes_after(&plan, "db_demote_0 a", "vip_start_0 c"), "{plan:?}");
+}
+
 /// The daemon of `a` has restarted, and has found the address but not yet the database.
 #[test]
 fn a_healthy_resource_is_stopped_only_after_the_probes_and_a_failed_one_at_once() {

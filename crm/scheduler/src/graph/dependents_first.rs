@@ -52,7 +52,7 @@ impl Graph<'_> {
     }
 
     /// The numbers of the operations of a resource's primitives that are in the graph.
-    fn operations(&self, (rsc, name): (RscIx, Sym)) -> Vec<u32> {
+    pub(super) fn operations(&self, (rsc, name): (RscIx, Sym)) -> Vec<u32> {
         let is_meant = |synapse: &&Synapse| {
             let action = &self[ActionIx::of(&synapse.action)];
             let is_inside = |own: RscIx| own == rsc || self.is_parent(own, rsc);
@@ -63,7 +63,7 @@ impl Graph<'_> {
         self.transition.synapses.iter().filter(is_meant).map(|s| s.action.id).collect()
     }
 
-    fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {
+    pub(super) fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {
         let later = self.transition.waiting_for(then);
         let synapse = self.transition.synapses.iter_mut().find(|s| s.action.id == then);
         let inputs = &mut synapse.expect("the action is from the graph").inputs;

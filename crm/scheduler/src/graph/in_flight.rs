@@ -28,6 +28,32 @@ impl Graph<'_> {
         }
     }
 
+    /// A dependent that stays running during a demotion has no stop that would order the two. Its pending start
+    /// still relies on the promotion.
+    pub(super) fn finish_starts_before_demotions(&mut self) {
+        let orders = self.down_orders.iter().copied();
+        let orders = orders.filter(|(first, then)| (first.1, then.1) == (task::STOP, task::DEMOTE));
+        for ((dependent, _), demotion) in orders.collect::<Vec<_>>() {
+            let mut starts = self.operations((dependent, task::START));
+            starts.retain(|start| {
+                let start = ActionIx::numbered(*start);
+                self.continues(start) && self[start].is(ActionFlags::OPTIONAL)
+            });
+            if starts.is_empty() {
+                continue;
+            }
+            for demotion in self.operations(demotion) {
+                // They have begun, so they cannot wait for the next promotion.
+                let later = self.transition.waiting_for(demotion);
+                let synapses = self.transition.synapses.iter_mut();
+                for start in synapses.filter(|synapse| starts.contains(&synapse.action.id)) {
+                    start.inputs.retain(|input| !later.contains(input));
+                }
+                self.order_unless_cyclic(&starts, demotion);
+            }
+        }
+    }
+
     /// Settles the flags of a clone's own actions, and creates its notifications.
     pub(super) fn finish_clone(&mut self, clone: RscIx) {
         for action in self[clone].actions.clone().into_iter().rev() {

@@ -108,9 +108,7 @@ pub(super) fn forbids(workload: Workload, new: Call<'_>, other: Call<'_>, same_n
     }
     let is_busy = other.action == "start" || ends(other);
     match find(new.resource, other.resource) {
-        // As in Pacemaker, only a promotion on the dependent's own node restarts it. Elsewhere it keeps running
-        // during a demotion, so it may be starting as well.
-        Some(PROMOTABLE) => new.action == "demote" && ends(other),
+        Some(PROMOTABLE) => new.action == "demote" && is_busy,
         Some("net-clone") => false,
         Some(_) => ends(new) && is_busy,
         None => is_fixed(new.resource, other.resource) && ends(new) && is_busy,
