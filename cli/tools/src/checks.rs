@@ -59,6 +59,7 @@ pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     let mut found = added(&unsupported(before), unsupported(after));
     found.extend(of_elements(after, changed_elements(before, after), agents));
     crate::addresses::add_new_problems(&mut found, before, after);
+    found.extend(crate::fence_targets::newly_shared(before, after));
     let loops = orders::loops(after);
     if !loops.is_empty() {
         found.extend(added(&orders::loops(before), loops));

@@ -181,8 +181,7 @@ impl Session {
     /// made at all; the store then reports why.
     pub(crate) fn check(&self, before: &Doc, after: Option<&Doc>) -> anyhow::Result<()> {
         let Some(after) = after.filter(|_| !self.force) else { return Ok(()) };
-        let mut found = checks::problems(before, after, &checks::Installed);
-        found.extend(cli_tools::fence_targets::newly_shared(before, after));
+        let found = checks::problems(before, after, &checks::Installed);
         if found.is_empty() {
             return Ok(());
         }
