@@ -122,6 +122,31 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
     );
 }
 
+#[test]
+fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
+    let cluster = Cluster::start("stays-off", 3);
+    cluster.make_fence_devices();
+    cluster.make_vip("vip", VIP, "");
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
+    let other = cluster.another(&[&owner]).to_owned();
+    let script = cluster.folder(&owner).unwrap().join("bmc/chassis.sh");
+    let good = std::fs::read_to_string(&script).unwrap();
+    let bad = good.replacen("shift\n", "shift\n[ \"$*\" = 'set power 1' ] && exit 1\n", 1);
+    replace(&script, &bad);
+
+    cluster.freeze(&owner).unwrap();
+    cluster.wait_owner(&watch, Some(&owner));
+    let report = format!("Node {owner} was fenced, but could not be powered on again");
+    let is_reported = || cluster.ok(&other, "status").is_ok_and(|status| status.contains(&report));
+    cluster.wait("the status says that it is off", is_reported);
+
+    replace(&script, &good);
+    cluster.must(&other, &format!("stonith fence {owner}"));
+    cluster.wait_formed();
+    assert!(!is_reported());
+}
+
 /// Replaces a script atomically, because it may be running.
 fn replace(path: &std::path::Path, content: &str) {
     let new = path.with_extension("new");

@@ -134,14 +134,14 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     cluster.sh("node1", &format!("echo '{device}' >/run/fences")).unwrap();
     // A terminal, on which it asks for the other device. The first password is wrong.
     let wrong = format!("fence_systole_ipmi\n{second}\n{BMC_USER}\nwrong\nlanplus=1 cipher=3\n");
-    let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\n");
+    let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
     let setup = format!(
         "printf '{wrong}{right}' | script --quiet --return --command \"systole cluster setup lab \
          node1=10.77.0.1 node2=10.77.0.2 --ssh --fence @/run/fences\" /dev/null"
     );
     let said =
         cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap().stdout;
-    for part in ["node2 is online", "Please correct that", "Cluster lab is ready"] {
+    for part in ["node2 is online", "Please correct that", "Cluster lab is ready", "Drill now?"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     cluster.must("node2", "cluster stop");

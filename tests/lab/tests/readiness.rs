@@ -103,3 +103,19 @@ fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
     assert!(attributes.contains("passed: fenced after"), "{attributes}");
     assert!(!attributes.contains("standby"), "it runs resources again: {attributes}");
 }
+
+#[test]
+fn one_bmc_for_two_nodes_is_refused_and_not_ready() {
+    let cluster = start("shared-bmc");
+    let [own, other] = ["node3", "node2"].map(|node| cluster.bmc_address(node).unwrap());
+    let (update, reason) = (format!("stonith update fence-node3 ip={other}"), "have the same BMC");
+    let refused = cluster.must_fail("node1", &update);
+    assert!(refused.contains(reason), "{refused}");
+    cluster.must("node1", &format!("--force {update}"));
+    cluster.wait("it is noticed", || {
+        ["node2", "node3"].iter().all(|node| ready(&cluster, node) == "no")
+    });
+    assert!(cluster.must("node1", "status").contains(reason));
+    cluster.must("node1", &format!("stonith update fence-node3 ip={own}"));
+    wait_all_ready(&cluster);
+}
