@@ -294,7 +294,7 @@ fn three_hosts_write_one_file_through_pauses_partitions_and_losses() {
     hosts.on_all(KEEP_WRITING);
 
     // A guest is behind a bridge on its host.
-    let (unplug, plug) = ("ip link set eth0 nomaster", "ip link set eth0 master both");
+    let (unplug, plug) = ("ip link set eth0 nomaster", "ip link set eth0 master both0");
     for (node, seconds) in [("node2", 0.5), ("node1", 1.5), ("node3", 2.5)] {
         hosts.pause(node, seconds);
         hosts.wait_for_writers(&all);
