@@ -42,6 +42,7 @@ pub enum ErrorKind {
     /// The reply takes too long.
     TimedOut,
     /// The daemon has refused the request for its size. Nodes never send this to each other.
+    #[serde(skip)]
     TooLarge,
 }
 
