@@ -1,11 +1,11 @@
 //! Repairs commands that were copied from a web page or a terminal. Every line keeps its number.
 
+use text_base::{Lookalike, lookalike};
+
 /// Typographic forms of `"`.
 const DOUBLE: [char; 4] = ['“', '”', '„', '″'];
 /// Typographic forms of `'`.
 const SINGLE: [char; 4] = ['‘', '’', '‚', '′'];
-/// Characters without width, which editors and web pages insert.
-const INVISIBLE: [char; 4] = ['\u{200b}', '\u{2060}', '\u{feff}', '\u{ad}'];
 
 pub(super) fn is_typographic_quote(c: char) -> bool {
     DOUBLE.contains(&c) || SINGLE.contains(&c)
@@ -59,7 +59,7 @@ fn straighten(line: &str, out: &mut String) -> Vec<&'static str> {
                 tell("a non-breaking or other Unicode space is read as an ordinary space");
                 plain = ' ';
             }
-            None if INVISIBLE.contains(&c) => {
+            None if matches!(lookalike(c), Some(Lookalike::Invisible(_))) => {
                 tell("an invisible character is ignored");
                 continue;
             }
