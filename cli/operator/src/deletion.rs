@@ -126,7 +126,7 @@ pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     needing_stop(before, &view_of(before.clone()), &deleted)
 }
 
-/// What a preview says about [`stopped_first`].
+/// The warning of a preview about [`stopped_first`].
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
     let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
     (!ids.is_empty()).then(|| {

@@ -1,7 +1,7 @@
 //! Clusters whose hosts run kernels of their own (User-Mode Linux), for what this machine's kernel lacks.
 //!
-//! Each host's guest has the host's files, its address and its power. Its programs are out of reach for
-//! those on the host, so what a test wants to know is asked by files.
+//! Each host's guest has the host's files, its address and its power. Programs on the host cannot reach
+//! those in the guest, so tests pass scripts and their results through files.
 
 use std::cell::Cell;
 use std::fs;
@@ -12,11 +12,11 @@ use anyhow::ensure;
 
 use crate::{Cluster, Lab, LabBuilder};
 
-/// The folder by which a guest is reached.
+/// The directory for those files.
 const FOLDER: &str = "/var/lib/lab";
 const GUEST: &str = include_str!("../guests/node.sh");
 
-/// What a host runs. Its own address goes to the guest, whose `eth1` is in the network of the BMCs.
+/// The boot script of a host. Its own address goes to the guest, whose `eth1` is in the network of the BMCs.
 const BOOT: &str = r#"set -e
 mac=$(ip -brief link show eth0 | awk '{ print $3 }')
 address=$(ip -brief -4 address show eth0 | awk '{ print $3 }')

@@ -36,7 +36,7 @@ struct Service {
     read: String,
     /// Moves the primary away from node1.
     switch_over: String,
-    /// What the operator does on a former primary, node1, after a switchover.
+    /// The manual repair of a former primary, node1, after a switchover.
     after_switchover: String,
     /// The same after a crash.
     after_crash: String,
@@ -56,7 +56,7 @@ enum Hosts {
 /// A cluster with fencing, and a spare host that is not a member yet.
 struct Site {
     hosts: Hosts,
-    patience: Duration,
+    timeout: Duration,
 }
 
 fn lab(name: &str, members: usize, token_ms: u32) -> LabBuilder {
@@ -72,7 +72,7 @@ fn lab(name: &str, members: usize, token_ms: u32) -> LabBuilder {
 impl Site {
     fn start(lab: LabBuilder) -> Site {
         let cluster = Cluster::start_lab(lab.build().unwrap());
-        Site { hosts: Hosts::Plain(cluster), patience: 2 * PATIENCE }.with_fencing()
+        Site { hosts: Hosts::Plain(cluster), timeout: 2 * PATIENCE }.with_fencing()
     }
 
     fn with_fencing(self) -> Site {
@@ -101,9 +101,9 @@ impl Site {
     fn run(&self, node: &str, script: &str) -> anyhow::Result<String> {
         let script = format!("set -e; cd /\n{script}");
         match &self.hosts {
-            Hosts::Guests(guests) => guests.ask_within(node, &script, self.patience),
+            Hosts::Guests(guests) => guests.ask_within(node, &script, self.timeout),
             Hosts::Plain(cluster) => {
-                let output = cluster.exec(node, &["sh", "-c", &script], self.patience)?;
+                let output = cluster.exec(node, &["sh", "-c", &script], self.timeout)?;
                 anyhow::ensure!(output.success(), "{node}$ {script}\n{output:?}");
                 Ok(output.stdout)
             }
@@ -120,7 +120,7 @@ impl Site {
 
     #[track_caller]
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        self.cluster().wait_for(self.patience, what, condition);
+        self.cluster().wait_for(self.timeout, what, condition);
     }
 
     /// Waits until `count` nodes are members and the cluster is idle.
@@ -130,7 +130,7 @@ impl Site {
             let listed = self.run(node, "crm_node -l").unwrap_or_default();
             listed.matches(" member").count() == count
         });
-        self.must(node, &format!("crm_resource --wait --timeout {}s", self.patience.as_secs()));
+        self.must(node, &format!("crm_resource --wait --timeout {}s", self.timeout.as_secs()));
     }
 
     fn power_cuts(&self) -> usize {

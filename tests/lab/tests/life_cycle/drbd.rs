@@ -29,7 +29,7 @@ fn with_a_file_system() {
     }
     guests.cluster.power_on_nodes().unwrap();
     guests.wait_complete();
-    let site = Site { hosts: Hosts::Guests(guests), patience: 5 * PATIENCE }.with_fencing();
+    let site = Site { hosts: Hosts::Guests(guests), timeout: 5 * PATIENCE }.with_fencing();
     let on_both = |script: &str| ["node1", "node2"].map(|node| site.must(node, script));
     on_both(&block("1. Prepare both nodes", 0));
     site.must("node1", &block("2. Create the file system", 0));

@@ -13,7 +13,7 @@ fn block(heading: &str, number: usize) -> String {
     without_packages(&commands(section(PAGE, heading), number))
 }
 
-/// What both agents have in common. The synchronous standby needs a positive promotion score.
+/// The settings that both agents share. The synchronous standby needs a positive promotion score.
 fn service(score_lifetime: &str) -> Service {
     let streaming = "from pg_stat_replication where state = 'streaming'";
     Service {
