@@ -169,11 +169,18 @@ fn by_resource(title: &str, calls: &[Call]) -> Vec<String> {
 fn order(calls: &[Call]) -> Option<String> {
     let calls: Vec<&Call> = calls.iter().filter(|call| call.action != "monitor").collect();
     let places: BTreeSet<_> = calls.iter().map(|call| (call.resource(), &call.node)).collect();
-    let phase = |call: &&Call| {
+    // Nothing orders a pre-notification with the calls of other resources, so it is listed as late as possible.
+    let (mut phases, mut deferred) = (Vec::new(), BTreeMap::new());
+    for call in calls {
         let resource = call.resource().split(':').next().unwrap_or_default();
-        format!("{} {resource}", call.name())
-    };
-    let mut phases: Vec<String> = calls.iter().map(phase).collect();
+        let phase = format!("{} {resource}", call.name());
+        phases.extend(deferred.remove(resource).filter(|earlier| *earlier != phase));
+        match phase.starts_with("pre-") {
+            true => _ = deferred.insert(resource, phase),
+            false => phases.push(phase),
+        }
+    }
+    phases.extend(deferred.into_values());
     phases.dedup();
     (places.len() > 1 && phases.len() > 1).then(|| format!("order: {}", phases.join(", ")))
 }
