@@ -1,6 +1,7 @@
 //! Replays the corpus and mutations of it. The mutations are the same in every run, unless
 //! `SYSTOLE_FUZZ_SEED` names another seed. `SYSTOLE_FUZZ_MUTATIONS` sets their number.
 
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use membership_base::Rng;
@@ -103,10 +104,13 @@ fn nothing_that_is_read_does_harm() {
     // The input is stored first, because a stack overflow leaves no other trace.
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fuzz-input");
     println!("The failing input is in {}: add it to the target's corpus.", kept.display());
+    // It is overwritten in place: ext4 flushes a file that was emptied and written again.
+    let file = std::fs::File::create(&kept).expect("there is room for the input");
     for (name, check) in TARGETS {
         println!("{name}: SYSTOLE_FUZZ_SEED={seed} SYSTOLE_FUZZ_MUTATIONS={mutations}");
         let check = |data: &[u8]| {
-            std::fs::write(&kept, data).expect("there is room for the input");
+            let written = file.write_all_at(data, 0).and_then(|()| file.set_len(data.len() as u64));
+            written.expect("there is room for the input");
             check(data);
         };
         let inputs = inputs(name);
