@@ -499,6 +499,28 @@ fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
     assert!(forgets("param db other=1"), "it may be due to the former parameters");
 }
 
+/// It may never have run here, and another partition may restart it for the same reason.
+#[test]
+fn a_frozen_partition_does_not_start_a_resource_whose_probe_has_failed() {
+    let starts = |failure: &str| {
+        let frozen = "node a\nno-quorum\noption no-quorum-policy=freeze\nprimitive db";
+        let plan = running(&format!("{frozen}\n{failure}"));
+        assert!(plan.iter().any(|(key, _)| key == "db_stop_0 a"), "{plan:?}");
+        plan.iter().any(|(key, _)| key == "db_start_0 a")
+    };
+    assert!(starts("running db a\nhistory db a monitor 1000 rc=1 id=db_last_failure_0"));
+    assert!(!starts("unknown db a\nhistory db a monitor 0 rc=1 target=7 id=db_last_failure_0"));
+}
+
+#[test]
+fn a_stop_waits_for_the_pending_stop_of_a_dependent_that_was_refreshed() {
+    let plan = running(
+        "node a standby\nprimitive net\nprimitive mnt\norder o net mnt\nrunning net a\n\
+         unknown mnt a\nhistory mnt a stop 0 status=-1 rc=193",
+    );
+    assert!(comes_after(&plan, "net_stop_0 a", "mnt_stop_0 a"), "{plan:?}");
+}
+
 /// The agent may have moved the resource before it failed.
 #[test]
 fn the_target_of_a_failed_migration_is_stopped_even_after_the_source() {

@@ -59,6 +59,8 @@ bitflags! {
         const NEEDS_QUORUM = 1 << 25;
         const NEEDS_FENCING = 1 << 26;
         const NEEDS_UNFENCING = 1 << 27;
+        /// It counts as active on a node only because a probe or migration has failed there.
+        const UNCONFIRMED = 1 << 28;
     }
 }
 

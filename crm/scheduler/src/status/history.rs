@@ -189,6 +189,14 @@ impl Status {
         for op in &ops {
             self.unpack_op(rsc, node, *op, &mut last_failure, &mut on_fail);
         }
+        let is_vague = |failure: OpRef| {
+            let op = self.op(failure);
+            op.is_probe() || matches!(op.operation(), Some("migrate_to" | "migrate_from"))
+        };
+        let is_unresolved = on_fail != OnFail::Ignore && self[rsc].orig_role > Role::Stopped;
+        if self.config.under_way && is_unresolved && last_failure.is_some_and(is_vague) {
+            self[rsc].set(RscFlags::UNCONFIRMED);
+        }
         let sorted = ops.iter().map(|o| &entry.ops[o.op as usize]);
         self.recurring_of_history(rsc, node, sorted);
         self.process_state(rsc, node, on_fail);

@@ -443,7 +443,13 @@ impl Status {
                 self.set_active(h.rsc);
             }
             "promote" => self[h.rsc].orig_role = Role::Promoted,
-            "stop" => self[h.rsc].pending_stops.push(h.node),
+            "stop" => {
+                self[h.rsc].pending_stops.push(h.node);
+                // A refresh has erased its start, and the stop still has to precede those of its dependencies.
+                if self.config.under_way && self[h.rsc].orig_role == Role::Unknown {
+                    self.set_active(h.rsc);
+                }
+            }
             "migrate_to" if self[h.node].unclean => {
                 let target = self.op(h.op).migrate_target();
                 if let Some(target) = target.and_then(|t| self.find_node(t)) {

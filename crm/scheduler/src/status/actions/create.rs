@@ -226,7 +226,9 @@ impl Status {
                 }
                 NoQuorumPolicy::Freeze => {
                     let grows = self[rsc].next_role > self[rsc].orig_role;
-                    if grows || !self.is_active(rsc, true) {
+                    // Another partition may draw the same conclusion from a failure of its own.
+                    let is_unconfirmed = self[rsc].is(RscFlags::UNCONFIRMED);
+                    if grows || is_unconfirmed || !self.is_active(rsc, true) {
                         self[action].clear(ActionFlags::RUNNABLE);
                         self.set_reason(action, Some("quorum freeze"), true);
                     }
