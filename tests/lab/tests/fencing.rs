@@ -97,10 +97,10 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
         .tool("fence_dummy", format!("{agents}/sbin/fence_dummy"))
         .env("PYTHONPATH", format!("{agents}/share/fence"));
     let cluster = Cluster::start_lab(lab.build().unwrap());
-    cluster.must(
-        "node1",
-        "--force stonith create dummy fence_dummy status_file=/run/dummy.status op monitor interval=60s",
-    );
+    // In a cluster, the agent waits for the new state until the fence times out, unless it is told otherwise.
+    let device = "fence_dummy status_file=/run/dummy.status disable_timeout=false power_timeout=1";
+    cluster
+        .must("node1", &format!("--force stonith create dummy {device} op monitor interval=60s"));
     cluster.settle();
     let sh = |script: &str| cluster.sh("node1", script).unwrap();
     sh("stonith_admin --reboot node3 --tag drill --delay 1");
@@ -110,7 +110,7 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     assert!(shown.contains("Fencing History:") && shown.contains(line), "{shown}");
 
     sh("echo none >/run/dummy.status; crm_resource -r dummy -p type -v fail");
-    let refused = cluster.sh("node1", "stonith_admin --off node2 || stonith_admin --fence node2");
+    let refused = cluster.sh("node1", "stonith_admin --fence node2");
     assert!(refused.is_err(), "the device does not switch");
     let shown = sh("crm_mon -1 --show-detail");
     assert!(shown.contains("Failed Fencing Actions:"), "{shown}");

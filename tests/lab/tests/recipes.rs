@@ -8,7 +8,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use tests_lab::{
-    BMC_USER, Bmc, CLIENT, Cluster, Guest, Lab, ONE_NODE, SharedDisk, UNPACKED, commands, systole,
+    BMC_USER, Bmc, CLIENT, Cluster, Guest, Lab, ONE_NODE, SharedDisk, UNPACKED, commands, section,
+    systole,
 };
 
 const CONF: &str = "/etc/corosync/corosync.conf";
@@ -161,8 +162,8 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
     let ask = format!("curl --silent --insecure --max-time 5 https://{redfish}/redfish/v1");
     cluster.wait("the BMC answers", || cluster.sh(CLIENT, &ask).is_ok());
 
-    let for_node2 = |number| commands(page, number).replace("node1", "node2");
-    cluster.follow("node1", &for_node2(0).replace("10.0.1.1", &redfish));
+    let for_node2 = commands(page, 0).replace("node1", "node2");
+    cluster.follow("node1", &for_node2.replace("10.0.1.1", &redfish));
     let ipmi = cluster.bmc_address("node1").unwrap().to_string();
     let login = format!("username={BMC_USER}");
     let device = commands(page, 1).replace("10.0.1.1", &ipmi).replace("username=fence", &login);
@@ -173,11 +174,12 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
         let device = commands(page, 2).replace("systole stonith create pdu", &create);
         cluster.follow("node1", &device);
     }
-    cluster.follow("node1", &for_node2(3));
+    let levels = commands(section(page, "Two ways to fence a node"), 0);
+    cluster.follow("node1", &levels.replace("node1", "node2"));
     cluster.settle();
 
     let since = Instant::now();
-    cluster.follow("node1", &commands(page, 4));
+    cluster.follow("node1", &commands(section(page, "Fence a node by hand"), 0));
     assert!(cluster.switched_off("node2", since).is_some());
 }
 

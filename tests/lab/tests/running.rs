@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use tests_lab::{BMC_PASSWORD, Cluster, commands};
+use tests_lab::{BMC_PASSWORD, Cluster, commands, section};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -218,7 +218,8 @@ fn an_operator_helps_a_cluster_that_cannot_help_itself() {
         cluster.fencing_of(other, &home).iter().any(|fence| fence.state == "failed")
     });
     assert_ne!(place(&cluster, "web").as_deref(), Some(other));
-    let confirm = commands(include_str!("../../../manual/src/fencing.md"), 5);
+    let page = include_str!("../../../manual/src/fencing.md");
+    let confirm = commands(section(page, "Fence a node by hand"), 1);
     cluster.follow(other, &confirm.replace("node2", &home));
     cluster.wait("it runs again", || place(&cluster, "web").as_deref() == Some(other));
 }
