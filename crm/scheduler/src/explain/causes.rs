@@ -66,7 +66,7 @@ impl Causes<'_> {
         for coloc in bans::with_clones(plan, rsc).filter(is_unmet) {
             let (id, primary) = (facts::configured(plan, coloc.dependent), &plan[coloc.primary].id);
             let text = format!(
-                "{id} must run where {primary} is promoted (colocation {}), and no instance can be",
+                "{id} must run where {primary} is promoted (colocation {}), and no instance can be promoted",
                 coloc.id
             );
             self.add(text, None);
