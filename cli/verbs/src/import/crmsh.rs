@@ -229,9 +229,22 @@ impl Reader<'_> {
                 "order" => constraints::order(found, words),
                 "rsc_ticket" => constraints::ticket(found, words),
                 "fencing_topology" | "fencing-topology" => constraints::topology(found, words),
-                _ => bail!(
-                    "this is not supported; use the verb of 'systole' for it, or 'systole edit'"
-                ),
+                other => {
+                    let common = [
+                        "clone",
+                        "colocation",
+                        "group",
+                        "location",
+                        "order",
+                        "primitive",
+                        "property",
+                    ];
+                    let hint = cli_tools::checks::hint(other, common.into_iter());
+                    ensure!(hint.is_empty(), "this is not a statement{hint}");
+                    bail!(
+                        "this is not supported; use the verb of 'systole' for it, or 'systole edit'"
+                    )
+                }
             }
         })
     }

@@ -91,6 +91,11 @@ impl Found {
         self.set(op, &[("name", action), ("interval", interval)]);
         let (own, further): (Vec<String>, Vec<String>) =
             pairs.iter().cloned().partition(|text| OPERATION.contains(&name_of(text)));
+        // Other names are parameters for this operation only, which would hide a typo.
+        for name in further.iter().map(|text| name_of(text)) {
+            let hint = cli_tools::checks::hint(name, OPERATION.iter().copied());
+            ensure!(hint.is_empty(), "an operation has no option '{name}'{hint}");
+        }
         self.set_written(op, &own)?;
         self.pairs(op, "instance_attributes", &further)?;
         Ok(op)

@@ -218,3 +218,11 @@ fn constraints_move_to_the_new_clone_of_their_resource() {
         .warns(&[(3, "the constraint home now refers to solo-clone")])
         .has(&["id='home' rsc='solo-clone'", "first='solo-clone'", "ticket='t' rsc='solo'"]);
 }
+
+#[test]
+fn a_misspelt_option_of_an_operation_is_not_taken_for_a_parameter() {
+    alone("pcs resource create a ocf:x:y op monitor intervall=2s")
+        .warns(&[(1, "did you mean 'interval'?")])
+        .lacks(&["intervall"]);
+    alone("pcs resource create a ocf:x:y op monitor interval=2s OCF_CHECK_LEVEL=10").warns(&[]);
+}
