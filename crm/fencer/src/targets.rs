@@ -122,7 +122,8 @@ impl Configuration {
             for (node, levels) in levels.iter().filter(|_| check != HostCheck::StaticList) {
                 let is_used = match levels {
                     Some(levels) => levels.iter().any(|level| level.devices.contains(&device.id)),
-                    None => check != HostCheck::DynamicList,
+                    // The BMC of a single host cannot list nodes, and answers for any name.
+                    None => check != HostCheck::DynamicList || is_bmc(device),
                 };
                 served.extend(is_used.then(|| (*node).clone()));
             }
@@ -152,6 +153,10 @@ impl Configuration {
         }
         found
     }
+}
+
+fn is_bmc(device: &Device) -> bool {
+    built_in_for_bmc(&device.agent).is_some() || OTHER_BMCS.contains(&device.agent.as_str())
 }
 
 /// Whether two uses of an endpoint switch the same host for different nodes.
@@ -199,7 +204,7 @@ fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Optio
         return None;
     }
     let protocol = built_in_for_bmc(&device.agent);
-    if protocol.is_none() && !OTHER_BMCS.contains(&device.agent.as_str()) {
+    if !is_bmc(device) {
         let selects = |name: &str| {
             let is_login = address.is_some() && LOGIN.contains(&name);
             !(is_login

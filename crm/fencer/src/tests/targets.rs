@@ -179,3 +179,10 @@ fn uuids_are_only_compared_if_both_are_known() {
         assert_eq!(verify(&mut cluster(ABC, wrong, &nodes), true)[2], state, "{value}");
     }
 }
+
+#[test]
+fn a_bmc_without_a_host_list_serves_all_nodes() {
+    assert_eq!(shared(&["ipmilan ip=10.0.1.2"], "").len(), 2);
+    assert_eq!(shared(&["ipmilan port_as_ip=1"], ""), [""; 0]);
+    assert_eq!(shared(&["apc ip=10.0.1.2 plug=1"], ""), [""; 0]);
+}
