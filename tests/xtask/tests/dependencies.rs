@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 25] = [
+const PURE: [&str; 26] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -24,6 +24,7 @@ const PURE: [&str; 25] = [
     "crm-remote",
     "crm-scheduler",
     "crm-settings",
+    "database-replication",
     "membership-api",
     "membership-base",
     "membership-conf",

@@ -1,0 +1,151 @@
+//! Finds a member that has every acknowledged commit.
+//!
+//! A commit of the latest timeline is on its primary, and on W of the N voters. So the most advanced of R voters has it
+//! if R + W > N. Commits of earlier timelines end at the record's floor.
+
+use std::fmt;
+
+use crate::{Position, Record, Report, Reports, State};
+
+/// Why no member is known to have all commits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// One of these nodes has to report its position. The first one is enough by itself.
+    NeedsAny(Vec<String>),
+    /// The record was restored, and all of these nodes have to report.
+    NeedsAll(Vec<String>),
+    /// This node has a later record than the cluster, and is about to restore it.
+    Outdated(String),
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Obstacle::NeedsAny(nodes) => {
+                write!(f, "the latest commits may be only on {}", nodes.join(" or "))
+            }
+            Obstacle::NeedsAll(nodes) => write!(
+                f,
+                "the replication record was lost, and {} may have later commits",
+                nodes.join(" and ")
+            ),
+            Obstacle::Outdated(node) => write!(f, "{node} has a later replication record"),
+        }
+    }
+}
+
+/// The positions in the reports that belong to this database and satisfy `counts`.
+pub(crate) fn positions<'a>(
+    record: &Record,
+    reports: &'a Reports,
+    counts: impl Fn(&str, &Report) -> bool,
+) -> Vec<(Position, &'a str)> {
+    let own = reports.iter().filter(|(_, report)| report.system.as_ref() == Some(&record.system));
+    let counted = own.filter(|(node, report)| counts(node, report));
+    counted.filter_map(|(node, report)| Some((report.position?, node.as_str()))).collect()
+}
+
+/// The most advanced of the members that satisfy `counts`.
+///
+/// # Errors
+/// If it may lack an acknowledged commit.
+pub fn winner<'a>(
+    record: &Record,
+    reports: &'a Reports,
+    counts: impl Fn(&str, &Report) -> bool,
+) -> Result<(Position, &'a str), Obstacle> {
+    let knows_more = |report: &Report| {
+        report.stored > record.serial && report.system.as_ref() == Some(&record.system)
+    };
+    if let Some((node, _)) = reports.iter().find(|(_, report)| knows_more(report)) {
+        return Err(Obstacle::Outdated(node.clone()));
+    }
+    let counted = positions(record, reports, counts);
+    let is_counted = |node: &&String| counted.iter().any(|(_, known)| known == node);
+    let voters = &record.quorum.voters;
+    let all = || [&record.primary].into_iter().chain(voters);
+    let missing: Vec<String> = all().filter(|node| !is_counted(node)).cloned().collect();
+    if record.is_restored && !missing.is_empty() {
+        return Err(Obstacle::NeedsAll(missing));
+    }
+    let (reported, copies) =
+        (voters.iter().filter(is_counted).count(), record.quorum.copies as usize);
+    let is_complete = is_counted(&&record.primary)
+        || (copies > 0 && reported + copies > voters.len())
+        || (record.is_async && reported > 0);
+    match counted.into_iter().max() {
+        Some(best) if is_complete && best.0 >= record.floor => Ok(best),
+        // Without copies, no standby can vouch for the commits.
+        _ if missing.is_empty() || (copies == 0 && !record.is_async) => {
+            Err(Obstacle::NeedsAny(vec![record.primary.clone()]))
+        }
+        _ => Err(Obstacle::NeedsAny(missing)),
+    }
+}
+
+/// The report of the record's primary, if it accepts writes.
+pub fn running_primary<'a>(record: &Record, reports: &'a Reports) -> Option<&'a Report> {
+    let is_current = |report: &&Report| {
+        report.state == State::Primary
+            && report.system.as_ref() == Some(&record.system)
+            && report.position.is_some_and(|position| position.timeline == record.timeline)
+    };
+    reports.get(&record.primary).filter(is_current).filter(|_| record.candidate.is_none())
+}
+
+/// The [`winner`] if the running primary failed now, or if an election began now because there is none.
+///
+/// # Errors
+/// As [`winner`].
+pub fn outlook<'a>(record: &Record, reports: &'a Reports) -> Result<(Position, &'a str), Obstacle> {
+    winner(record, reports, |_, report| report.state != State::Primary)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn elect(record: &str, positions: &[(&str, u32, u64)]) -> Result<String, String> {
+        let record =
+            format!("format=1 serial=5 system=s timeline=3 primary=a floor=2:0/64 {record}");
+        let report = |(node, timeline, offset): &(&str, u32, u64)| {
+            let position = Some(Position { timeline: *timeline, offset: *offset });
+            (node.to_string(), Report { system: Some("s".into()), position, ..Report::default() })
+        };
+        let reports = positions.iter().map(report).collect();
+        let found = winner(&record.parse().unwrap(), &reports, |_, _| true);
+        found.map(|(_, node)| node.to_owned()).map_err(|obstacle| obstacle.to_string())
+    }
+
+    #[test]
+    fn enough_voters_must_report() {
+        let record = "voters=b,c copies=1";
+        assert_eq!(elect(record, &[("b", 3, 200), ("c", 3, 150)]).unwrap(), "b");
+        assert!(elect(record, &[("c", 3, 150)]).unwrap_err().ends_with("only on a or b"));
+        assert_eq!(elect("voters=b,c copies=2", &[("c", 3, 150)]).unwrap(), "c");
+    }
+
+    #[test]
+    fn the_timeline_counts_before_the_offset() {
+        assert_eq!(elect("voters=b,c copies=1", &[("b", 2, 900), ("c", 3, 150)]).unwrap(), "c");
+    }
+
+    #[test]
+    fn a_voter_below_the_floor_lacks_commits_of_the_former_timeline() {
+        assert!(elect("voters=b copies=1", &[("b", 2, 99)]).is_err());
+        assert!(elect("voters=b copies=1", &[("b", 2, 100)]).is_ok());
+    }
+
+    #[test]
+    fn only_the_primary_can_succeed_itself_after_it_was_alone() {
+        assert!(elect("voters=b copies=0", &[("b", 3, 150)]).unwrap_err().ends_with("only on a"));
+        assert_eq!(elect("voters= copies=0", &[("a", 3, 150)]).unwrap(), "a");
+        assert_eq!(elect("voters=b copies=0 async=true", &[("b", 3, 150)]).unwrap(), "b");
+    }
+
+    #[test]
+    fn a_restored_record_needs_all_its_members() {
+        let error = elect("voters=b,c copies=1 restored=true", &[("a", 3, 150)]).unwrap_err();
+        assert!(error.contains("b and c may have later commits"), "{error}");
+    }
+}

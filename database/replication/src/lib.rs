@@ -1,0 +1,33 @@
+//! The decisions of a replicated database, in terms of log positions, timelines and voters.
+//!
+//! Each instance has a [`Member`], which a driver steps with the state of its server. The members share one durable
+//! [`Record`], which changes by compare-and-swap, and each publishes a [`Report`]. The cluster's scheduler chooses the
+//! node to promote, and guarantees that the former primary is stopped or fenced by then.
+//!
+//! Invariants:
+//! - No acknowledged commit is lost, unless the durability is `async` or an operator accepts the loss.
+//! - At most one primary acknowledges commits.
+//! - The record may promise less than the primary enforces, never more.
+//! - A timeline is recorded before it begins, so no two primaries use the same number.
+
+#![forbid(unsafe_code)]
+
+pub mod election;
+pub mod list;
+mod local;
+mod member;
+pub mod names;
+mod policy;
+mod position;
+mod record;
+mod report;
+mod survey;
+mod voters;
+
+pub use local::{Data, Files, Job, Link, Local, Log, Repair, Role, Server};
+pub use member::{Action, Decision, Health, Member, Shared};
+pub use policy::{Durability, Policy, Rejoin};
+pub use position::{History, Position};
+pub use record::{Quorum, Record};
+pub use report::{Details, Report, Reports, Request, State};
+pub use survey::{Question, Survey};

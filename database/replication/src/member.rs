@@ -1,0 +1,363 @@
+//! The machine of one instance.
+//!
+//! It is level-triggered: each step compares the wanted role with what the driver observes, and returns at most one
+//! action. The driver steps it again after that action, after any event, and regularly.
+
+mod primary;
+mod promotion;
+mod score;
+mod standby;
+
+use std::time::Duration;
+
+use crate::voters::Voters;
+use crate::{Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
+use crate::{Role, Server, State};
+
+/// How long something must last to be reported as a problem.
+const PROBLEM_AFTER: Duration = Duration::from_secs(5);
+/// How long a request for a promotion stays valid.
+const REQUEST_TIME: Duration = Duration::from_secs(60);
+/// The pauses after failed starts and jobs double from the first value to the second.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+/// The pause after a failed write of the record.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The state in the cluster, as this node last read it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shared {
+    /// The record, which is missing until the database has been created.
+    pub record: Option<Record>,
+    /// The reports of the nodes in this partition.
+    pub reports: Reports,
+}
+
+/// Work for the driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Replace the record if it still is [`Shared::record`], then call [`Member::write_ended`]. After a success, the
+    /// next step must see the new record or a later one.
+    Write(Record),
+    /// Keep a durable copy of the record on this node.
+    Store(Record),
+    /// Start the server. A standby gets no upstream and [`Quorum::closed`]; a primary keeps its last quorum.
+    Start(Role),
+    /// Stop the server in an orderly way, or by force if that takes too long.
+    Stop,
+    /// Set the standby's upstream.
+    Follow(Option<String>),
+    /// Promote the standby onto this timeline.
+    Promote(u32),
+    /// Set the primary's quorum.
+    Enforce(Quorum),
+    /// Begin a job, and call [`Member::job_ended`] at its end.
+    Begin(Job),
+}
+
+/// The state that the cluster manager sees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It has this role. A standby may be waiting for data or for a primary.
+    Is(Role),
+    /// It is being promoted or demoted.
+    Changing,
+    /// It should be the primary and cannot be, for this reason.
+    Failed(String),
+}
+
+/// The result of a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// See [`Action`].
+    pub action: Option<Action>,
+    /// To be published, after the driver has added the details.
+    pub report: Report,
+    /// The promotion score, if this instance may be promoted.
+    pub score: Option<u32>,
+    /// See [`Health`].
+    pub health: Health,
+    /// Nothing is expected to change soon, so the next step can wait.
+    pub is_steady: bool,
+}
+
+/// The inputs of a step.
+#[derive(Clone, Copy)]
+struct View<'a> {
+    now: Duration,
+    local: &'a Local,
+    /// `None` while the cluster cannot be asked.
+    shared: Option<&'a Shared>,
+}
+
+/// The outcome of the logic of a role.
+enum Next {
+    Do(Action),
+    Steady,
+    /// Something is under way, or missing. The text is reported if that lasts.
+    Wait(String),
+    /// The same, and only an operator or another node can end it.
+    Stuck(String),
+}
+
+/// Counts failures, and delays the next attempt.
+#[derive(Default)]
+struct Attempts {
+    failures: u32,
+    next: Duration,
+    reason: String,
+}
+
+impl Attempts {
+    fn failed(&mut self, now: Duration, reason: String) {
+        let pause = BACKOFF.0.saturating_mul(1 << self.failures.min(16)).min(BACKOFF.1);
+        // The first failure is retried at once: most are a crash.
+        let pause = if self.failures == 0 { Duration::ZERO } else { pause };
+        *self = Attempts { failures: self.failures.saturating_add(1), next: now + pause, reason };
+    }
+}
+
+/// The decisions of one instance. Times are counted from its creation.
+pub struct Member {
+    name: String,
+    policy: Policy,
+    wanted: Role,
+    /// The record that this member has last written, since it was told to be the primary.
+    written: Option<Record>,
+    writing: Option<Record>,
+    /// The last write has failed, and may still take effect.
+    is_in_doubt: bool,
+    write_after: Duration,
+    /// It has become the primary since it was told to.
+    term: Option<primary::Term>,
+    failure: Option<String>,
+    promotion: promotion::Promotion,
+    standby: standby::Standby,
+    voters: Voters,
+    starts: Attempts,
+    jobs: Attempts,
+    /// The server was started, and not told to stop.
+    should_run: bool,
+    wants_restart: bool,
+    /// A request for a promotion, and its end.
+    bid: Option<(Request, Duration)>,
+    waiting_since: Option<Duration>,
+    waiting_for: String,
+    score: Option<u32>,
+}
+
+impl Member {
+    /// A standby on the node `name`, whose server is down.
+    pub fn new(name: &str, policy: Policy) -> Member {
+        Member {
+            name: name.to_owned(),
+            policy,
+            wanted: Role::Standby,
+            written: None,
+            writing: None,
+            is_in_doubt: false,
+            write_after: Duration::ZERO,
+            term: None,
+            failure: None,
+            promotion: promotion::Promotion::default(),
+            standby: standby::Standby::default(),
+            voters: Voters::default(),
+            starts: Attempts::default(),
+            jobs: Attempts::default(),
+            should_run: false,
+            wants_restart: false,
+            bid: None,
+            waiting_since: None,
+            waiting_for: String::new(),
+            score: None,
+        }
+    }
+
+    /// Changes the settings. Whatever has failed with the former ones is retried at once.
+    pub fn configure(&mut self, policy: Policy) {
+        self.policy = policy;
+        (self.starts.next, self.jobs.next) = (Duration::ZERO, Duration::ZERO);
+    }
+
+    /// The cluster manager promotes or demotes this instance.
+    pub fn set_role(&mut self, now: Duration, role: Role) {
+        if role == self.wanted {
+            return;
+        }
+        (self.wanted, self.written, self.failure) = (role, None, None);
+        self.promotion = promotion::Promotion::new(now, self.bids(now, Request::AcceptDataLoss));
+        (self.bid, self.waiting_since) = (None, None);
+        if role == Role::Primary {
+            self.term = None;
+        }
+    }
+
+    /// Takes an operator's request.
+    pub fn request(&mut self, now: Duration, request: Request) {
+        match request {
+            Request::Restart => self.wants_restart = true,
+            _ if self.wanted == Role::Primary => {}
+            Request::Rebuild => self.standby.rebuild(),
+            Request::Switchover | Request::AcceptDataLoss => {
+                self.bid = Some((request, now + REQUEST_TIME));
+            }
+        }
+        (self.starts, self.jobs) = Default::default();
+    }
+
+    /// The result of [`Action::Write`].
+    pub fn write_ended(&mut self, now: Duration, succeeded: bool) {
+        let record = self.writing.take();
+        self.is_in_doubt = !succeeded;
+        match succeeded {
+            true => self.written = record.filter(|_| self.wanted == Role::Primary),
+            false => self.write_after = now + WRITE_PAUSE,
+        }
+    }
+
+    /// The result of [`Action::Begin`].
+    pub fn job_ended(&mut self, now: Duration, job: &Job, result: Result<(), String>) {
+        match (job, result) {
+            (Job::Checkpoint, result) => self.voters.checkpoint_ended(result.is_ok()),
+            (_, Ok(())) => {
+                (self.starts, self.jobs) = Default::default();
+                self.waiting_since = None;
+                self.standby.repaired(job);
+            }
+            (_, Err(reason)) => self.jobs.failed(now, reason),
+        }
+    }
+
+    /// The server has exited, or could not be started.
+    pub fn server_ended(&mut self, now: Duration, reason: String) {
+        if std::mem::take(&mut self.should_run) {
+            self.term.iter_mut().for_each(|term| term.crashed(now));
+            self.starts.failed(now, reason);
+        }
+    }
+
+    /// Decides what to do next.
+    pub fn step(&mut self, now: Duration, local: &Local, shared: Option<&Shared>) -> Decision {
+        // This member's own report may be outdated in the cluster.
+        let shared = shared.cloned().map(|mut shared| {
+            let own = self.report(local, shared.record.as_ref());
+            shared.reports.insert(self.name.clone(), own);
+            shared
+        });
+        let view = View { now, local, shared: shared.as_ref() };
+        let next = match self.wanted {
+            Role::Standby => self.be_standby(view),
+            Role::Primary if self.failure.is_some() => self.stop_if_primary(local),
+            Role::Primary if self.term.is_some() => self.be_primary(view),
+            Role::Primary => self.promote(view),
+        };
+        let (is_steady, mut problem) = (matches!(next, Next::Steady | Next::Stuck(_)), None);
+        let action = match next {
+            Next::Do(action) => self.began(now, action),
+            Next::Steady => self.waiting_since.take().and(None),
+            Next::Wait(text) | Next::Stuck(text) => {
+                // For a standby all reasons are one problem: that it is not streaming.
+                let is_new = self.wanted == Role::Primary && text != self.waiting_for;
+                self.waiting_since = self.waiting_since.filter(|_| !is_new);
+                self.waiting_for.clone_from(&text);
+                let since = *self.waiting_since.get_or_insert(now);
+                problem = (now >= since + PROBLEM_AFTER).then_some(text);
+                None
+            }
+        };
+        self.score = self.score(view);
+        let record = view.shared.and_then(|shared| shared.record.as_ref());
+        let is_steady = is_steady || problem.is_some();
+        let report = Report { problem, ..self.report(local, record) };
+        Decision { action, report, score: self.score, health: self.health(local), is_steady }
+    }
+
+    /// Notes an action, or withholds it.
+    fn began(&mut self, now: Duration, action: Action) -> Option<Action> {
+        match &action {
+            Action::Write(_) if self.writing.is_some() || now < self.write_after => return None,
+            Action::Write(record) => self.writing = Some(record.clone()),
+            Action::Start(_) => {
+                (self.should_run, self.wants_restart) = (true, false);
+                self.voters = Voters::default();
+            }
+            Action::Stop => self.should_run = false,
+            Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
+            _ => {}
+        }
+        Some(action)
+    }
+
+    fn bids(&self, now: Duration, request: Request) -> bool {
+        self.bid.is_some_and(|(own, end)| own == request && now < end)
+    }
+
+    fn stop_if_primary(&self, local: &Local) -> Next {
+        match local.server {
+            Server::Primary { .. } | Server::Starting(Role::Primary) => Next::Do(Action::Stop),
+            _ => Next::Wait("the server is being stopped".to_owned()),
+        }
+    }
+
+    fn fail(&mut self, reason: String) -> Next {
+        self.failure = Some(reason.clone());
+        Next::Wait(reason)
+    }
+
+    fn health(&self, local: &Local) -> Health {
+        match (self.wanted, &self.failure) {
+            (_, Some(reason)) => Health::Failed(reason.clone()),
+            (Role::Primary, None) if self.term.is_some() => Health::Is(Role::Primary),
+            (Role::Standby, None) if local.server.role() != Some(Role::Primary) => {
+                Health::Is(Role::Standby)
+            }
+            _ => Health::Changing,
+        }
+    }
+
+    fn report(&self, local: &Local, record: Option<&Record>) -> Report {
+        let (files, is_leading) = (local.files(), self.term.is_some() && self.failure.is_none());
+        let is_foreign = |files: &Files| record.is_some_and(|record| record.system != files.system);
+        let state = match (&local.job, &local.server) {
+            (Some(Job::Initialize), _) => State::Initializing,
+            (Some(Job::Repair(Repair::Copy, _)), _) => State::Copying,
+            (Some(Job::Repair(Repair::Rewind, _)), _) => State::Rewinding,
+            (_, Server::Primary { .. }) if is_leading => State::Primary,
+            (_, Server::Standby { is_streaming: true, .. }) => State::Streaming,
+            (_, Server::Standby { .. }) => State::Detached,
+            (_, Server::Down) if files.is_none_or(is_foreign) => State::Waiting,
+            (_, Server::Down) if self.starts.failures > 1 => State::Waiting,
+            _ => State::Starting,
+        };
+        let is_trusted = files.is_some_and(|files| !files.is_tainted) || self.promotion.is_forced;
+        let log = local.server.log().filter(|_| is_trusted && state != State::Starting);
+        let is_final = matches!(local.server, Server::Standby { is_settled: true, .. })
+            && local.upstream.is_none();
+        let election = record.filter(|record| record.candidate.is_some() && is_final);
+        let mut report = Report {
+            state,
+            system: files.map(|files| files.system.clone()),
+            position: log.map(|log| log.position),
+            history: log.map(|log| log.history.clone()).unwrap_or_default(),
+            final_for: election.map(|record| record.serial),
+            newest_timeline: files.map_or(0, |files| files.newest_timeline),
+            stored: self.stored(local).map_or(0, |record| record.serial),
+            oldest: log.map_or(0, |log| log.oldest),
+            needs: log.map_or(0, |log| log.needs),
+            is_candidate: self.score.is_some(),
+            ..Report::default()
+        };
+        if let Server::Primary { log, links, has_checkpoint, .. } = &local.server {
+            report.is_rewind_source = *has_checkpoint;
+            let lag = |flushed: u64| log.position.offset.saturating_sub(flushed);
+            report.lag =
+                links.iter().map(|(node, link)| (node.clone(), lag(link.flushed))).collect();
+        }
+        report
+    }
+
+    /// This node's copy of the record, if it has the data of that database.
+    fn stored<'a>(&self, local: &'a Local) -> Option<&'a Record> {
+        let files = local.files()?;
+        local.stored.as_ref().filter(|record| record.system == files.system)
+    }
+}

@@ -1,0 +1,111 @@
+//! A member that has been promoted: it keeps its server running, and its record true.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::{Action, Member, Next, Shared, View};
+use crate::voters::{Observed, Step};
+use crate::{Durability, Job, Quorum, Record, Role, Server};
+
+/// A primary fails over with this many crashes in [`CRASH_WINDOW`].
+const CRASHES_MAX: usize = 3;
+const CRASH_WINDOW: Duration = Duration::from_secs(60);
+
+/// The time as the primary of one timeline.
+#[derive(Default)]
+pub(super) struct Term {
+    crashes: VecDeque<Duration>,
+    /// Since when the server is recovering from a crash.
+    down_since: Option<Duration>,
+    /// When the checkpoint before a demotion began.
+    pub(super) leaving_since: Option<Duration>,
+}
+
+impl Term {
+    pub(super) fn crashed(&mut self, now: Duration) {
+        self.crashes.retain(|at| *at + CRASH_WINDOW > now);
+        self.crashes.push_back(now);
+        self.down_since.get_or_insert(now);
+    }
+}
+
+impl Member {
+    pub(super) fn be_primary(&mut self, view: View<'_>) -> Next {
+        let View { now, local, shared } = view;
+        let (Some(term), Some(written)) = (&mut self.term, self.written.clone()) else {
+            return self.fail("the replication record of this promotion is unknown".to_owned());
+        };
+        let visible = shared.and_then(|shared| shared.record.as_ref());
+        if let Some(successor) = visible.and_then(|record| successor(&written, record)) {
+            return self.fail(format!("{successor} has been promoted in place of this node"));
+        }
+        let Server::Primary { log, enforced, links, has_checkpoint } = &local.server else {
+            let is_late = term.down_since.is_some_and(|at| now >= at + self.policy.restart_within);
+            if is_late || term.crashes.len() >= CRASHES_MAX {
+                return self.fail(format!("the server does not recover: {}", self.starts.reason));
+            }
+            return match local.server {
+                Server::Down => Next::Do(Action::Start(Role::Primary)),
+                _ => Next::Wait("the primary does not answer queries".to_owned()),
+            };
+        };
+        term.down_since = None;
+        if self.wants_restart {
+            return Next::Do(Action::Stop);
+        }
+        let Some(Shared { reports, .. }) = shared else { return Next::Steady };
+        if self.writing.is_some() {
+            return Next::Wait("the replication record cannot be written".to_owned());
+        }
+        // An operator may have restored an old configuration, and a failed write may still take effect.
+        let serial = written.serial.max(visible.map_or(0, |record| record.serial)) + 1;
+        if self.is_in_doubt || visible != Some(&written) {
+            return Next::Do(Action::Write(Record { serial, ..written }));
+        }
+        if local.stored.as_ref() != Some(&written) {
+            return Next::Do(Action::Store(written));
+        }
+        let has_job = local.job.is_some();
+        let server = Observed { flushed: log.position.offset, enforced, links, has_job };
+        match self.voters.step(now, &self.policy, &written, reports, &server) {
+            Step::Write { quorum, is_async } => {
+                Next::Do(Action::Write(Record { serial, quorum, is_async, ..written }))
+            }
+            Step::Enforce(quorum) => Next::Do(Action::Enforce(quorum)),
+            Step::Checkpoint => Next::Do(Action::Begin(Job::Checkpoint)),
+            // A rewind takes the source's timeline from its last checkpoint.
+            _ if !has_checkpoint && !has_job => Next::Do(Action::Begin(Job::Checkpoint)),
+            Step::Wait => Next::Wait("the standbys have not caught up with the primary".to_owned()),
+            Step::Done => {
+                let connected = written.quorum.voters.iter().filter(|v| links.contains_key(*v));
+                self.redundancy(&written.quorum, connected.count())
+            }
+        }
+    }
+
+    fn redundancy(&self, quorum: &Quorum, connected: usize) -> Next {
+        if connected < quorum.copies as usize {
+            let id = &self.policy.id;
+            return Next::Wait(format!(
+                "commits are blocked until a standby is streaming; to continue without one, run 'systole \
+                 resource update {id} durability=degrade'"
+            ));
+        }
+        let is_async = self.policy.durability == Durability::Async;
+        if self.policy.instances > 1 && connected == 0 {
+            let why = if is_async { "within max_lag" } else { "streaming" };
+            return Next::Stuck(format!("no standby is {why}, so no other node can take over"));
+        }
+        match connected < quorum.voters.len() {
+            true => Next::Wait("a standby is not connected".to_owned()),
+            false => Next::Steady,
+        }
+    }
+}
+
+/// The node that has taken over from the writer of `own`, according to the cluster's `record`.
+fn successor<'a>(own: &Record, record: &'a Record) -> Option<&'a str> {
+    let candidate = record.candidate.as_deref().filter(|_| record.serial > own.serial);
+    let is_later = record.system == own.system && record.timeline > own.timeline;
+    candidate.or(is_later.then_some(record.primary.as_str()))
+}

@@ -1,0 +1,54 @@
+//! Promotion scores. A member only has one if its promotion can succeed.
+//!
+//! They steer the scheduler and have no bearing on safety. They do not change when the primary fails, so that the plan
+//! for a failover is not made twice.
+
+use std::time::Duration;
+
+use super::{Member, Shared, View};
+use crate::{Report, Request, Role, election};
+
+/// It outweighs the stickiness of resources that follow the primary.
+const REQUESTED: u32 = 900_000;
+const PRIMARY: u32 = 1000;
+const VOTER: u32 = 100;
+/// It would first have to fetch commits from another member.
+const BEHIND: u32 = 10;
+
+/// How long a standby keeps its score while it does not stream from a running primary.
+const GRACE: Duration = Duration::from_secs(5);
+
+impl Member {
+    pub(super) fn score(&self, View { now, local, shared }: View<'_>) -> Option<u32> {
+        if self.wanted == Role::Primary {
+            return self.failure.is_none().then_some(PRIMARY);
+        }
+        let Some(Shared { record, reports }) = shared else { return self.score };
+        let (record, own) = (record.as_ref()?, reports.get(&self.name)?);
+        let primary = election::running_primary(record, reports);
+        if local.server.role() != Some(Role::Standby) || own.system.as_ref() != Some(&record.system)
+        {
+            return None;
+        }
+        if self.bids(now, Request::AcceptDataLoss) && primary.is_none() {
+            return local.server.log().map(|_| REQUESTED);
+        }
+        let position = own.position.filter(|_| local.has_room)?;
+        let is_waiting = self.waiting_since.is_some_and(|since| now >= since + GRACE);
+        if primary.is_some_and(|primary| is_waiting || !primary.continues(position)) {
+            return None;
+        }
+        // The former primary reports its position after a switchover, so no quorum of voters is needed.
+        if self.bids(now, Request::Switchover) && reports.contains_key(&record.primary) {
+            return Some(REQUESTED);
+        }
+        let (best, node) = election::outlook(record, reports).ok()?;
+        let winner: &Report = reports.get(node)?;
+        if !winner.continues(position) {
+            return None;
+        }
+        let is_behind = winner.final_for.is_some() && own.final_for.is_some() && position < best;
+        let counts = record.quorum.voters.contains(&self.name) || record.primary == self.name;
+        Some(if is_behind || !counts { BEHIND } else { VOTER })
+    }
+}

@@ -1,0 +1,98 @@
+//! The settings of a database that its members decide by.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+/// The behaviour of a primary with too few standbys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// Commits wait for a standby.
+    Strict,
+    /// Commits continue with fewer copies. Without any standby there is no failover.
+    Degrade,
+    /// Commits never wait, and a failover may lose the latest ones.
+    Async,
+}
+
+impl Durability {
+    /// The default for a database with this many instances.
+    pub fn default_for(instances: usize) -> Durability {
+        if instances >= 3 { Durability::Strict } else { Durability::Degrade }
+    }
+
+    /// Its name as a parameter value.
+    pub fn name(self) -> &'static str {
+        match self {
+            Durability::Strict => "strict",
+            Durability::Degrade => "degrade",
+            Durability::Async => "async",
+        }
+    }
+}
+
+impl FromStr for Durability {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Durability, ()> {
+        let all = [Durability::Strict, Durability::Degrade, Durability::Async];
+        all.into_iter().find(|known| known.name() == text).ok_or(())
+    }
+}
+
+/// The repair of data that cannot follow the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejoin {
+    /// Rewind it if possible, otherwise copy it.
+    Rewind,
+    /// Copy it.
+    Copy,
+    /// Wait for an operator.
+    Manual,
+}
+
+impl FromStr for Rejoin {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Rejoin, ()> {
+        match text {
+            "rewind" => Ok(Rejoin::Rewind),
+            "copy" => Ok(Rejoin::Copy),
+            "manual" => Ok(Rejoin::Manual),
+            _ => Err(()),
+        }
+    }
+}
+
+/// The settings of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Policy {
+    /// The name of the database, for messages.
+    pub id: String,
+    /// The node that creates the database, or whose data is adopted, if there is no record.
+    pub initial_primary: Option<String>,
+    /// The number of instances.
+    pub instances: usize,
+    /// See [`Durability`].
+    pub durability: Durability,
+    /// How many standbys a commit waits for.
+    pub copies: u32,
+    /// With [`Durability::Async`], how many bytes a standby may be behind and still be promoted.
+    pub max_lag: u64,
+    /// See [`Rejoin`].
+    pub rejoin: Rejoin,
+    /// How long a crashed primary may take to recover in place.
+    pub restart_within: Duration,
+}
+
+impl Policy {
+    /// The copies that a commit needs with this many standbys, if it has needed `before` so far. A new database has
+    /// none, and accepts commits while its first standby is copied.
+    pub(crate) fn copies_with(&self, standbys: usize, before: u32) -> u32 {
+        let available = self.copies.min(u32::try_from(standbys).unwrap_or(u32::MAX));
+        match self.durability {
+            Durability::Strict => available.max(before.min(self.copies)),
+            Durability::Degrade => available,
+            Durability::Async => 0,
+        }
+    }
+}

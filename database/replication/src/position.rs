@@ -1,0 +1,113 @@
+//! Positions in a log that forks at each promotion.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+/// The end of a log record. Positions compare by timeline first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    /// The timeline on which the record was written.
+    pub timeline: u32,
+    /// Bytes since the beginning of the log.
+    pub offset: u64,
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{:X}/{:X}", self.timeline, self.offset >> 32, self.offset & 0xffff_ffff)
+    }
+}
+
+impl Position {
+    /// Reads an offset such as `1/3000060`.
+    pub fn parse_offset(text: &str) -> Option<u64> {
+        let half = |digits: &str| u32::from_str_radix(digits, 16).ok().map(u64::from);
+        let (high, low) = text.trim().split_once('/')?;
+        Some(half(high)? << 32 | half(low)?)
+    }
+}
+
+impl FromStr for Position {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Position, ()> {
+        let (timeline, offset) = text.split_once(':').ok_or(())?;
+        let timeline = timeline.parse().map_err(drop)?;
+        Ok(Position { timeline, offset: Position::parse_offset(offset).ok_or(())? })
+    }
+}
+
+/// Where the ancestors of a timeline end, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct History(Vec<Position>);
+
+impl History {
+    /// A position on a timeline that is older than this many counts as diverged.
+    const LENGTH_MAX: usize = 32;
+
+    /// Keeps the latest ends.
+    pub fn new(mut ends: Vec<Position>) -> History {
+        ends.drain(..ends.len().saturating_sub(History::LENGTH_MAX));
+        History(ends)
+    }
+
+    /// Whether a position is on an ancestor, and not beyond its end.
+    pub fn contains(&self, position: Position) -> bool {
+        self.0.iter().any(|end| end.timeline == position.timeline && position.offset <= end.offset)
+    }
+
+    /// The position of `offset` in the log whose latest timeline has this history.
+    pub fn locate(&self, latest: u32, offset: u64) -> Position {
+        let ancestor = self.0.iter().find(|end| offset <= end.offset);
+        Position { timeline: ancestor.map_or(latest, |end| end.timeline), offset }
+    }
+
+    /// The offset up to which a log with this history and one with `other` are certainly the same, given that they
+    /// end on different timelines.
+    pub fn common_offset(&self, other: &History) -> u64 {
+        let mut ends = self.0.iter().rev().chain(other.0.iter().rev());
+        let in_both = |end: &&Position| self.contains(**end) && other.contains(**end);
+        let shared = ends.by_ref().filter(in_both).map(|end| end.offset).max();
+        shared.unwrap_or(0)
+    }
+
+    /// This history with one more end.
+    #[must_use]
+    pub fn then(&self, end: Position) -> History {
+        History::new(self.0.iter().copied().chain([end]).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(timeline: u32, offset: u64) -> Position {
+        Position { timeline, offset }
+    }
+
+    #[test]
+    fn text_round_trips() {
+        assert_eq!(at(3, 0x1_0300_0060).to_string(), "3:1/3000060");
+        assert_eq!("3:1/3000060".parse(), Ok(at(3, 0x1_0300_0060)));
+        assert_eq!("3:1".parse::<Position>(), Err(()));
+    }
+
+    #[test]
+    fn a_fork_belongs_to_the_parent() {
+        let history = History::new(vec![at(1, 100), at(3, 200)]);
+        assert_eq!(history.locate(4, 200), at(3, 200));
+        assert_eq!(history.locate(4, 201), at(4, 201));
+        assert!(history.contains(at(1, 100)) && !history.contains(at(1, 101)));
+        assert!(!history.contains(at(2, 50)), "an abandoned timeline");
+    }
+
+    #[test]
+    fn logs_are_common_up_to_the_earlier_fork() {
+        let new = History::new(vec![at(1, 100), at(2, 150)]);
+        assert_eq!(new.common_offset(&History::new(vec![at(1, 100), at(2, 170)])), 150);
+        assert_eq!(new.common_offset(&History::new(vec![at(1, 90)])), 90);
+    }
+}

@@ -1,0 +1,132 @@
+//! The durable state of a database.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use crate::Position;
+
+/// The version of the text form.
+const FORMAT: u32 = 1;
+
+/// The standbys that commits wait for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Quorum {
+    /// The standbys that count.
+    pub voters: BTreeSet<String>,
+    /// How many of them a commit needs. With more than there are, commits block.
+    pub copies: u32,
+}
+
+impl Quorum {
+    /// Blocks all commits.
+    pub fn closed() -> Quorum {
+        Quorum { voters: BTreeSet::new(), copies: 1 }
+    }
+
+    /// Whether a server does the same with either. Voters do not matter if no copy is needed.
+    pub(crate) fn acts_like(&self, other: &Quorum) -> bool {
+        self.copies == other.copies && (self.copies == 0 || self.voters == other.voters)
+    }
+}
+
+/// Who is the primary, and where its acknowledged commits are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Grows with each change.
+    pub serial: u64,
+    /// Identifies the database among all others.
+    pub system: String,
+    /// The latest timeline. Its primary may have failed before it began.
+    pub timeline: u32,
+    /// The primary of that timeline.
+    pub primary: String,
+    /// The node that is being promoted. Standbys stop receiving while there is one.
+    pub candidate: Option<String>,
+    /// Where the timeline forks. The commits of earlier timelines end there.
+    pub floor: Position,
+    /// Each commit of this timeline is on that many of these standbys.
+    pub quorum: Quorum,
+    /// A voter may be promoted although it may lack commits.
+    pub is_async: bool,
+    /// It comes from a member's copy, because the cluster's was lost or replaced with an older one. Other members may
+    /// know a later one.
+    pub is_restored: bool,
+}
+
+impl Record {
+    /// Whether a node's name can be part of a record.
+    pub fn accepts_name(name: &str) -> bool {
+        !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || ",'\"".contains(c))
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Record { serial, system, timeline, primary, floor, quorum, .. } = self;
+        let voters = Vec::from_iter(quorum.voters.iter().map(String::as_str)).join(",");
+        write!(
+            f,
+            "format={FORMAT} serial={serial} system={system} timeline={timeline} primary={primary} \
+             floor={floor} voters={voters} copies={}",
+            quorum.copies
+        )?;
+        self.candidate.iter().try_for_each(|node| write!(f, " candidate={node}"))?;
+        let flags = [("async", self.is_async), ("restored", self.is_restored)];
+        flags
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+            .try_for_each(|(name, _)| write!(f, " {name}=true"))
+    }
+}
+
+impl FromStr for Record {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Record, String> {
+        fn field<T: FromStr>(all: &BTreeMap<&str, &str>, name: &str) -> Result<T, String> {
+            let value = all.get(name).and_then(|value| value.parse().ok());
+            value.ok_or_else(|| format!("its field '{name}' is missing or invalid"))
+        }
+        let all = &text.split_whitespace().filter_map(|word| word.split_once('=')).collect();
+        let format: u32 = field(all, "format")?;
+        if format > FORMAT {
+            return Err(format!("it has format {format}, which needs a newer release of Systole"));
+        }
+        let voters: String = field(all, "voters")?;
+        let voters = voters.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        Ok(Record {
+            serial: field(all, "serial")?,
+            system: field(all, "system")?,
+            timeline: field(all, "timeline")?,
+            primary: field(all, "primary")?,
+            candidate: field(all, "candidate").ok(),
+            floor: field(all, "floor")?,
+            quorum: Quorum { voters, copies: field(all, "copies")? },
+            is_async: all.contains_key("async"),
+            is_restored: all.contains_key("restored"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "format=1 serial=7 system=123 timeline=3 primary=a floor=2:0/3000060 \
+                        voters=b,c copies=1 candidate=b restored=true";
+
+    #[test]
+    fn format_1_round_trips() {
+        let record: Record = TEXT.parse().unwrap();
+        assert_eq!((record.quorum.voters.len(), record.is_async), (2, false));
+        assert_eq!(record.to_string(), TEXT);
+    }
+
+    #[test]
+    fn a_newer_or_damaged_record_is_refused() {
+        let error = |old, new| TEXT.replace(old, new).parse::<Record>().unwrap_err();
+        assert!(error("format=1", "format=2").contains("newer release"));
+        assert!(error("copies=1", "copies=x").contains("'copies'"));
+    }
+}

@@ -1,0 +1,56 @@
+//! A node's answer to the question whether it could run a database.
+
+use serde::{Deserialize, Serialize};
+
+/// The facts about one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Survey {
+    /// Why it cannot run the database, with the remedy.
+    pub error: Option<String>,
+    /// The major version of the server.
+    pub version: u32,
+    /// The lowest ports from the configured one on that the database could use.
+    pub free_ports: Vec<u16>,
+    /// The port of a server that runs on the data directory.
+    pub running_port: Option<u16>,
+    /// The path of the data directory.
+    pub data_dir: String,
+    /// Whether that is missing or empty.
+    pub is_empty: bool,
+    /// The database in it.
+    pub system: Option<String>,
+    /// Whether that is set to be a standby.
+    pub is_standby: bool,
+    /// Whether this agent has managed it before.
+    pub is_managed: bool,
+    /// The size of that database.
+    pub data_bytes: u64,
+    /// The free space for the data directory.
+    pub free_bytes: u64,
+}
+
+/// The number that identifies a question, the id of the resource, and the agent's parameters.
+pub type Question = (u64, String, Vec<(String, String)>);
+
+impl Survey {
+    /// The value of the attribute [`names::SURVEY`](crate::names::SURVEY).
+    pub fn question(question: &Question) -> String {
+        serde_json::to_string(question).unwrap_or_default()
+    }
+
+    /// The reverse of [`Survey::question`].
+    pub fn read_question(text: &str) -> Option<Question> {
+        serde_json::from_str(text).ok()
+    }
+
+    /// The value of the attribute with the answer.
+    pub fn encode(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// The reverse of [`Survey::encode`].
+    pub fn decode(text: &str) -> Option<Survey> {
+        serde_json::from_str(text).ok()
+    }
+}

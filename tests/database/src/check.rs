@@ -1,0 +1,40 @@
+//! The invariants.
+
+use crate::server::{Disk, Entry};
+
+/// The commits that clients were told of.
+#[derive(Default)]
+pub(crate) struct Acknowledged {
+    /// The log of the primary up to the last one.
+    log: Vec<Entry>,
+    pub(crate) count: usize,
+}
+
+impl Acknowledged {
+    /// A primary acknowledges the commit that ends at `offset`.
+    pub(crate) fn add(&mut self, disk: &Disk, offset: usize, may_lose: bool) -> Result<(), String> {
+        let timeline = disk.log[offset - 1].timeline;
+        let latest = self.log.last().map_or(0, |entry| entry.timeline);
+        if !may_lose && timeline < latest {
+            return Err(format!("two primaries: timeline {timeline} acknowledges after {latest}"));
+        }
+        if !may_lose {
+            self.are_in(disk)?;
+        }
+        if may_lose || offset > self.log.len() {
+            self.log.clear();
+            self.log.extend(&disk.log[..offset]);
+        }
+        self.count += 1;
+        Ok(())
+    }
+
+    pub(crate) fn are_in(&self, disk: &Disk) -> Result<(), String> {
+        match disk.log.starts_with(&self.log) {
+            true => Ok(()),
+            false => {
+                Err(format!("an acknowledged commit is lost on timeline {}", disk.end().timeline))
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! One node: its data, its server, and the driver of its member.
+
+use std::time::Duration;
+
+use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
+use database_replication::{Report, Role, Server};
+
+use crate::server::{Disk, Phase, Process};
+
+/// The running agent.
+pub(crate) struct Instance {
+    pub(crate) member: Member,
+    pub(crate) began: Duration,
+    pub(crate) health: Health,
+    pub(crate) next_step: Duration,
+    pub(crate) job: Option<Job>,
+    /// Distinguishes it from earlier instances on its host.
+    pub(crate) number: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) is_off: bool,
+    /// It is cut off from all other nodes, but not from clients.
+    pub(crate) is_isolated: bool,
+    /// Its replication connections fail, while the cluster works.
+    pub(crate) is_unplugged: bool,
+    pub(crate) is_daemon_down: bool,
+    pub(crate) is_standby: bool,
+    pub(crate) is_full: bool,
+    /// The cluster has yet to fence it.
+    pub(crate) is_unclean: bool,
+    pub(crate) disk: Option<Disk>,
+    pub(crate) is_unusable: bool,
+    pub(crate) stored: Option<Record>,
+    pub(crate) process: Option<Process>,
+    pub(crate) upstream: Option<String>,
+    pub(crate) quorum: Quorum,
+    pub(crate) instance: Option<Instance>,
+    /// As the cluster has them.
+    pub(crate) report: Option<Report>,
+    pub(crate) score: Option<u32>,
+}
+
+impl Host {
+    pub(crate) fn is_member(&self) -> bool {
+        !self.is_off && !self.is_isolated
+    }
+
+    pub(crate) fn kill_server(&mut self) {
+        if self.process.take().is_some() {
+            self.disk.iter_mut().for_each(|disk| disk.is_dirty = true);
+        }
+    }
+
+    pub(crate) fn end_instance(&mut self) {
+        self.kill_server();
+        (self.instance, self.report, self.score) = (None, None, None);
+    }
+
+    pub(crate) fn observe(&self, names: &[String]) -> Local {
+        let files = |disk: &Disk| Files {
+            system: disk.system.clone(),
+            is_tainted: disk.is_tainted,
+            unfinished: disk.unfinished,
+            reached: disk.at(if disk.is_dirty { disk.log.len() / 2 } else { disk.log.len() }),
+            newest_timeline: disk.newest_timeline,
+        };
+        let data = match &self.disk {
+            _ if self.is_unusable => Data::Unusable,
+            Some(disk) => Data::Present(files(disk)),
+            None => Data::Missing,
+        };
+        let running = self.process.as_ref().zip(self.disk.as_ref());
+        Local {
+            data,
+            server: running
+                .map_or(Server::Down, |(process, disk)| self.server(process, disk, names)),
+            upstream: self.upstream.clone(),
+            job: self.instance.as_ref().and_then(|instance| instance.job.clone()),
+            stored: self.stored.clone(),
+            has_room: !self.is_full,
+        }
+    }
+
+    fn server(&self, process: &Process, disk: &Disk, names: &[String]) -> Server {
+        let log = |position| Log {
+            position,
+            history: disk.history(position),
+            oldest: disk.oldest as u64,
+            needs: 0,
+        };
+        let link = |(host, (flushed, has_caught_up)): (&usize, &(usize, bool))| {
+            (names[*host].clone(), Link { has_caught_up: *has_caught_up, flushed: *flushed as u64 })
+        };
+        match (process.phase, process.role) {
+            (Phase::Starting, role) => Server::Starting(role),
+            (Phase::Stopping, role) => Server::Stopping(role),
+            (_, Role::Standby) => Server::Standby {
+                log: log(disk.at(process.applied)),
+                is_streaming: process.connected.is_some(),
+                is_settled: process.connected.is_none() && process.applied == disk.log.len(),
+            },
+            (_, Role::Primary) => Server::Primary {
+                log: log(disk.end()),
+                enforced: self.quorum.clone(),
+                links: process.links.iter().map(link).collect(),
+                has_checkpoint: process.has_checkpoint,
+            },
+        }
+    }
+}

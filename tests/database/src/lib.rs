@@ -1,0 +1,16 @@
+//! A deterministic simulator for `database-replication`.
+//!
+//! The real members run against models of PostgreSQL (`server.rs`) and of the cluster (`manager.rs`). `tests/sim` checks
+//! the guarantees that the model of the cluster assumes. A run is determined by its seed.
+
+#![forbid(unsafe_code)]
+
+mod check;
+mod faults;
+mod host;
+mod manager;
+mod server;
+mod world;
+
+pub use faults::{Fault, run};
+pub use world::{Mutant, World};

@@ -1,0 +1,127 @@
+//! A model of the cluster: quorum, fencing, and a scheduler that promotes the highest score.
+
+use std::time::Duration;
+
+use database_replication::{Health, Member, Role};
+
+use crate::host::Instance;
+use crate::world::World;
+
+/// The timeout of a promotion.
+const PROMOTE_TIME: Duration = Duration::from_secs(60);
+
+/// The operation on the promoted instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Promoted {
+    Promoting(Duration),
+    Running,
+    Demoting,
+}
+
+impl World {
+    /// Two nodes have quorum alone once the other one is fenced.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let members = self.hosts.iter().filter(|host| host.is_member()).count();
+        2 * members > self.hosts.len() || (self.hosts.len() == 2 && members == 1)
+    }
+
+    pub(crate) fn accepts_writes(&self) -> bool {
+        self.has_quorum()
+            && (self.hosts.len() > 2 || self.hosts.iter().all(|host| !host.is_unclean))
+    }
+
+    pub(crate) fn manage(&mut self) {
+        if !self.has_quorum()
+            || self.hosts.iter().any(|host| host.is_member() && host.is_daemon_down)
+        {
+            return;
+        }
+        if let Some(lost) = self.hosts.iter().position(|host| host.is_unclean) {
+            if self.rng.chance(150) {
+                self.fence(lost);
+            }
+            return;
+        }
+        let promoted = self.promoted.map(|(host, _)| host);
+        for at in 0..self.hosts.len() {
+            let host = &mut self.hosts[at];
+            if host.is_member() && host.is_standby && promoted != Some(at) {
+                host.end_instance();
+            } else if host.is_member() && !host.is_standby && host.instance.is_none() {
+                self.start(at);
+            }
+        }
+        if self.rng.chance(500) {
+            self.manage_role();
+        }
+    }
+
+    fn fence(&mut self, at: usize) {
+        self.note(at, "is fenced");
+        let host = &mut self.hosts[at];
+        host.is_unclean = false;
+        if !(self.fences_lie && host.is_isolated) {
+            host.end_instance();
+        }
+        self.promoted = self.promoted.filter(|(promoted, _)| *promoted != at);
+    }
+
+    fn start(&mut self, at: usize) {
+        let number = self.unique();
+        let host = &mut self.hosts[at];
+        host.kill_server();
+        host.instance = Some(Instance {
+            member: Member::new(&host.name, self.policy.clone()),
+            began: self.now,
+            health: Health::Is(Role::Standby),
+            next_step: self.now,
+            job: None,
+            number,
+        });
+        // The agent's start ends with the first report.
+        self.step(at);
+    }
+
+    fn manage_role(&mut self) {
+        let allowed = self.hosts.iter().enumerate().filter(|(_, h)| h.is_member() && !h.is_standby);
+        let scores = allowed.filter_map(|(at, host)| Some((host.score?, at)));
+        let best =
+            scores.max_by_key(|(score, at)| (*score, (at + self.tie_break) % self.hosts.len()));
+        let best = best.map(|(_, at)| at);
+        let Some((at, operation)) = self.promoted else {
+            return best.into_iter().for_each(|at| self.set_role(at, Role::Primary));
+        };
+        let health = self.hosts[at].instance.as_ref().map(|instance| instance.health.clone());
+        match (operation, health) {
+            (Promoted::Promoting(_), Some(Health::Is(Role::Primary))) => {
+                self.promoted = Some((at, Promoted::Running));
+                self.promotions += 1;
+            }
+            (Promoted::Promoting(since), Some(Health::Changing))
+                if self.now < since + PROMOTE_TIME => {}
+            (Promoted::Running, Some(Health::Is(Role::Primary))) if best == Some(at) => {}
+            (Promoted::Running, Some(Health::Is(Role::Primary))) => {
+                self.set_role(at, Role::Standby)
+            }
+            (Promoted::Demoting, Some(Health::Changing)) => {}
+            (Promoted::Demoting, Some(Health::Is(Role::Standby))) => self.promoted = None,
+            (_, health) => {
+                self.note(at, &format!("is restarted after {health:?}"));
+                self.hosts[at].end_instance();
+                self.promoted = None;
+            }
+        }
+    }
+
+    fn set_role(&mut self, at: usize, role: Role) {
+        self.note(at, &format!("is told to be {role:?}"));
+        let Some(instance) = &mut self.hosts[at].instance else { return };
+        instance.member.set_role(self.now - instance.began, role);
+        (instance.health, instance.next_step) = (Health::Changing, self.now);
+        let operation = match role {
+            Role::Primary => Promoted::Promoting(self.now),
+            Role::Standby => Promoted::Demoting,
+        };
+        self.promoted = Some((at, operation));
+    }
+}

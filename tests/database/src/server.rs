@@ -1,0 +1,111 @@
+//! A model of PostgreSQL's data and server. Like the real one, it compares logs by timeline numbers and offsets only.
+
+use std::collections::BTreeMap;
+
+use database_replication::{History, Position, Quorum, Repair, Role};
+
+/// A log record. Its offset is its index plus one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) timeline: u32,
+    /// Unique in a run.
+    pub(crate) id: u64,
+}
+
+/// A data directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Disk {
+    pub(crate) system: String,
+    pub(crate) log: Vec<Entry>,
+    /// The ends of all timelines but the last.
+    pub(crate) ends: Vec<Position>,
+    /// Earlier entries have been recycled, and cannot be streamed.
+    pub(crate) oldest: usize,
+    pub(crate) newest_timeline: u32,
+    pub(crate) is_tainted: bool,
+    pub(crate) unfinished: Option<Repair>,
+    /// It was not shut down in an orderly way.
+    pub(crate) is_dirty: bool,
+}
+
+impl Disk {
+    pub(crate) fn append(&mut self, entry: Entry) {
+        let end = self.end();
+        if end.offset > 0 && end.timeline != entry.timeline {
+            self.ends.push(end);
+        }
+        self.newest_timeline = self.newest_timeline.max(entry.timeline);
+        self.log.push(entry);
+    }
+
+    pub(crate) fn at(&self, length: usize) -> Position {
+        let last = length.checked_sub(1).map(|index| self.log[index]);
+        Position { timeline: last.map_or(1, |entry| entry.timeline), offset: length as u64 }
+    }
+
+    pub(crate) fn end(&self) -> Position {
+        self.at(self.log.len())
+    }
+
+    pub(crate) fn history(&self, at: Position) -> History {
+        History::new(self.ends.iter().copied().filter(|end| end.timeline < at.timeline).collect())
+    }
+
+    /// Whether a standby at this position can stream from here.
+    pub(crate) fn serves(&self, standby: Position) -> bool {
+        let end = self.end();
+        let fits = (standby.timeline == end.timeline && standby.offset <= end.offset)
+            || self.history(end).contains(standby);
+        fits && standby.offset >= self.oldest as u64
+    }
+
+    /// A rewind finds nothing to do if both are on timelines with the same number.
+    pub(crate) fn rewind_from(&mut self, source: &Disk) {
+        if self.end().timeline != source.end().timeline {
+            *self = source.clone();
+        }
+        (self.unfinished, self.is_tainted) = (Some(Repair::Rewind), false);
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Starting,
+    Running,
+    /// To this timeline.
+    Promoting(u32),
+    Stopping,
+}
+
+/// A running server.
+#[derive(Clone, Debug)]
+pub(crate) struct Process {
+    pub(crate) role: Role,
+    pub(crate) phase: Phase,
+    /// How many entries a standby has applied.
+    pub(crate) applied: usize,
+    /// The host that a standby is connected to.
+    pub(crate) connected: Option<usize>,
+    /// What each connected standby has confirmed, and whether it has caught up.
+    pub(crate) links: BTreeMap<usize, (usize, bool)>,
+    /// Commits wait for standbys. The checkpointer sets this some time after the quorum has changed.
+    pub(crate) waits: bool,
+    pub(crate) has_checkpoint: bool,
+    /// The offsets of commits whose clients wait.
+    pub(crate) waiting: Vec<usize>,
+}
+
+impl Process {
+    pub(crate) fn new(role: Role, quorum: &Quorum) -> Process {
+        Process {
+            role,
+            phase: Phase::Starting,
+            applied: 0,
+            connected: None,
+            links: BTreeMap::new(),
+            waits: quorum.copies > 0,
+            has_checkpoint: role == Role::Primary,
+            waiting: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The progress of servers and jobs in one tick.
+
+use database_replication::{Job, Repair, Role};
+
+use super::{Mutant, World};
+use crate::server::{Disk, Entry, Phase};
+
+impl World {
+    fn host_named(&self, name: &str) -> Option<usize> {
+        self.names.iter().position(|known| known == name)
+    }
+
+    /// The data of the server on `to`, if `from` can connect to it.
+    fn reach(&self, from: usize, to: usize) -> Option<&Disk> {
+        let [one, other] = [from, to].map(|at| &self.hosts[at]);
+        // A zombie primary is the worst case if its standbys still reach it.
+        let is_cut =
+            |host: &crate::host::Host| host.is_unplugged || (host.is_isolated && !self.fences_lie);
+        let process = other.process.as_ref().filter(|_| !is_cut(one) && !is_cut(other))?;
+        other.disk.as_ref().filter(|_| process.phase != Phase::Starting)
+    }
+
+    pub(super) fn run_server(&mut self, at: usize) -> Result<(), String> {
+        let (is_due, id) = (self.rng.chance(300), self.unique());
+        let host = &mut self.hosts[at];
+        let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
+            return Ok(());
+        };
+        match process.phase {
+            Phase::Starting if is_due && (disk.unfinished.is_none() || host.upstream.is_some()) => {
+                process.applied = disk.log.len().saturating_sub(if disk.is_dirty { 20 } else { 0 });
+                (process.phase, disk.is_dirty, disk.unfinished) = (Phase::Running, false, None);
+            }
+            Phase::Stopping if is_due => {
+                if process.role == Role::Primary {
+                    disk.append(Entry { timeline: disk.end().timeline, id });
+                }
+                host.process = None;
+            }
+            Phase::Promoting(timeline) if is_due => {
+                let is_reserved = self.mutant != Some(Mutant::TimelineNotReserved);
+                let timeline =
+                    (disk.newest_timeline + 1).max(if is_reserved { timeline } else { 0 });
+                disk.append(Entry { timeline, id });
+                (process.phase, process.role, process.connected) =
+                    (Phase::Running, Role::Primary, None);
+            }
+            Phase::Running if process.role == Role::Standby => return self.run_standby(at),
+            Phase::Running => return self.run_primary(at, id),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn run_standby(&mut self, at: usize) -> Result<(), String> {
+        let host = &self.hosts[at];
+        let (Some(process), Some(disk)) = (&host.process, &host.disk) else { return Ok(()) };
+        let stays = self.mutant == Some(Mutant::StandbysStayAttached);
+        let named = host.upstream.as_deref().and_then(|name| self.host_named(name));
+        let upstream = process.connected.filter(|_| stays).or(named);
+        let (end, has_applied_all) = (disk.end(), process.applied == disk.log.len());
+        let may_connect = has_applied_all && self.rng.chance(400);
+        let is_connected = process.connected == upstream;
+        // Each standby has its own speed, so that their positions differ.
+        let (receives, applies) =
+            (self.rng.below(at as u64 % 3 + 2) as usize, self.rng.below(4) as usize);
+        let source = upstream.and_then(|to| self.reach(at, to)).filter(|source| source.serves(end));
+        let source = source.filter(|_| is_connected || may_connect);
+        let length = disk.log.len();
+        if source.is_some_and(|source| source.log[length - 1] != disk.log[length - 1]) {
+            return Err(format!("it streams onto a different log at {end}"));
+        }
+        let new: Option<Vec<Entry>> =
+            source.map(|source| source.log[length..].iter().take(receives * 2).copied().collect());
+        let host = &mut self.hosts[at];
+        let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
+            return Ok(());
+        };
+        process.connected = upstream.filter(|_| new.is_some());
+        new.into_iter().flatten().for_each(|entry| disk.append(entry));
+        process.applied = disk.log.len().min(process.applied + applies);
+        Ok(())
+    }
+
+    fn run_primary(&mut self, at: usize, id: u64) -> Result<(), String> {
+        let confirmed = |(other, host): (usize, &crate::host::Host)| {
+            let is_connected = host.process.as_ref()?.connected == Some(at);
+            self.reach(other, at).filter(|_| is_connected)?;
+            Some((other, host.disk.as_ref()?.log.len()))
+        };
+        let standbys: Vec<(usize, usize)> =
+            self.hosts.iter().enumerate().filter_map(confirmed).collect();
+        let (commits, reloads) = (self.rng.chance(400), self.rng.chance(10));
+        let host = &mut self.hosts[at];
+        let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
+            return Ok(());
+        };
+        let before = std::mem::take(&mut process.links);
+        for (other, flushed) in standbys {
+            let has_caught_up =
+                flushed == disk.log.len() || before.get(&other).is_some_and(|l| l.1);
+            process.links.insert(other, (flushed, has_caught_up));
+        }
+        let copies = host.quorum.copies as usize;
+        process.waits = copies > 0 && (process.waits || reloads);
+        let skipped = usize::from(self.mutant == Some(Mutant::RecordPromisesMore));
+        if commits && process.waiting.len() < 8 {
+            disk.append(Entry { timeline: disk.end().timeline, id });
+            process.waiting.push(disk.log.len());
+        }
+        let has_copies = |offset: &usize| {
+            let voters = process
+                .links
+                .iter()
+                .filter(|(other, _)| host.quorum.voters.contains(&self.names[**other]));
+            !process.waits
+                || voters.filter(|(_, link)| link.0 >= *offset).count() + skipped >= copies
+        };
+        let (done, waiting): (Vec<usize>, _) =
+            process.waiting.iter().partition(|offset| has_copies(offset));
+        process.waiting = waiting;
+        done.into_iter().try_for_each(|offset| self.acknowledged.add(disk, offset, self.may_lose))
+    }
+
+    pub(super) fn run_job(&mut self, at: usize) {
+        let Some(job) = self.hosts[at].instance.as_ref().and_then(|i| i.job.clone()) else {
+            return;
+        };
+        if !self.rng.chance(if matches!(job, Job::Repair(Repair::Copy, _)) { 30 } else { 200 }) {
+            return;
+        }
+        let result = match &job {
+            Job::Initialize => {
+                let (mut disk, id) = (Disk::default(), self.unique());
+                disk.system = id.to_string();
+                disk.append(Entry { timeline: 1, id });
+                (self.hosts[at].disk, self.hosts[at].is_unusable) = (Some(disk), false);
+                Ok(())
+            }
+            Job::Repair(repair, node) => self.repair(at, *repair, node),
+            Job::Checkpoint => {
+                let host = &mut self.hosts[at];
+                let process =
+                    host.process.as_mut().filter(|process| process.phase == Phase::Running);
+                process.ok_or("the server has ended").map(|process| {
+                    process.has_checkpoint = process.role == Role::Primary;
+                    process.waits |=
+                        host.quorum.copies > 0 && self.mutant != Some(Mutant::NoBarrier);
+                })
+            }
+        };
+        self.note(at, &format!("ends {job:?}: {result:?}"));
+        let Some(instance) = &mut self.hosts[at].instance else { return };
+        (instance.job, instance.next_step) = (None, self.now);
+        instance.member.job_ended(self.now - instance.began, &job, result.map_err(str::to_owned));
+    }
+
+    fn repair(&mut self, at: usize, repair: Repair, node: &str) -> Result<(), &'static str> {
+        let source = self.host_named(node).and_then(|to| self.reach(at, to));
+        let source = source.ok_or("the source cannot be reached")?.clone();
+        let breaks = self.rng.chance(50);
+        let host = &mut self.hosts[at];
+        match (repair, &mut host.disk) {
+            (Repair::Rewind, Some(disk)) if disk.is_dirty => return Err("it was not shut down"),
+            _ if breaks => {
+                host.is_unusable = true;
+                return Err("the connection broke");
+            }
+            (Repair::Rewind, Some(disk)) => disk.rewind_from(&source),
+            _ => {
+                host.disk =
+                    Some(Disk { unfinished: Some(Repair::Copy), is_tainted: false, ..source })
+            }
+        }
+        host.is_unusable = false;
+        Ok(())
+    }
+}

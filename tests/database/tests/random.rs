@@ -1,0 +1,22 @@
+//! Fixed seeds, and mutants that show that the checks work.
+
+use tests_database::{Mutant, run};
+
+#[test]
+fn fixed_seeds_pass() {
+    for seed in 0..200 {
+        assert_eq!(run(seed, None, false).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn every_mutant_violates_an_invariant() {
+    let is_unsafe = |error: String| {
+        ["is lost", "two primaries", "different log"].iter().any(|text| error.contains(text))
+    };
+    for mutant in Mutant::ALL {
+        let found = (0..300).find(|seed| run(*seed, Some(mutant), false).is_err_and(is_unsafe));
+        println!("{mutant:?}: seed {found:?}");
+        assert!(found.is_some(), "{mutant:?} is not detected");
+    }
+}

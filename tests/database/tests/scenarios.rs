@@ -1,0 +1,162 @@
+//! Failures whose outcome depends on the decisions only.
+
+#![allow(clippy::unwrap_used)]
+
+use std::time::Duration;
+
+use database_replication::{Durability, Repair, Request, State};
+use tests_database::{Fault, World};
+
+const A: usize = 0;
+const B: usize = 1;
+const C: usize = 2;
+
+/// Runs a scenario with several seeds, beginning with `A` as the primary.
+fn with(nodes: usize, scenario: impl Fn(&mut World)) {
+    for seed in 0..20 {
+        let mut world = World::new(seed, nodes, Durability::default_for(nodes), 1);
+        world.settle().unwrap();
+        assert_eq!(world.primary(), Some(A));
+        world.repairs.clear();
+        scenario(&mut world);
+        (0..nodes).for_each(|node| world.inject(node, Fault::Heal));
+        world.settle().unwrap();
+    }
+}
+
+/// Returns the number of commits in that time.
+fn wait(world: &mut World, seconds: u64) -> usize {
+    let before = world.commits();
+    world.run_for(Duration::from_secs(seconds)).unwrap();
+    world.commits() - before
+}
+
+fn problem(world: &World, node: usize) -> String {
+    world.report(node).unwrap().problem.clone().unwrap_or_default()
+}
+
+#[test]
+fn an_isolated_primary_acknowledges_nothing_and_is_replaced() {
+    with(3, |world| {
+        world.inject(A, Fault::Isolate);
+        wait(world, 10);
+        assert!(world.primary().is_some_and(|node| node != A) && wait(world, 2) > 0);
+    });
+}
+
+#[test]
+fn the_loss_of_one_standby_stalls_nothing() {
+    with(3, |world| {
+        world.inject(B, Fault::PowerOff);
+        assert!((0..5).all(|_| wait(world, 1) > 0));
+        assert_eq!(Vec::from_iter(&world.record().unwrap().quorum.voters), ["c"]);
+    });
+}
+
+#[test]
+fn a_single_node_records_that_it_is_alone_before_it_commits() {
+    with(2, |world| {
+        world.inject(B, Fault::PowerOff);
+        while world.record().unwrap().quorum.copies > 0 {
+            let before = world.commits();
+            world.run_for(Duration::from_millis(1)).unwrap();
+            assert!(world.commits() == before || world.record().unwrap().quorum.copies == 0);
+        }
+        assert!(wait(world, 2) > 0);
+    });
+}
+
+#[test]
+fn nobody_is_promoted_without_the_primary_and_the_current_standby() {
+    with(3, |world| {
+        world.inject(C, Fault::Unplug);
+        wait(world, 5);
+        [A, B].into_iter().for_each(|node| world.inject(node, Fault::Standby));
+        world.inject(C, Fault::Heal);
+        wait(world, 20);
+        assert_eq!(world.primary(), None);
+        assert!(problem(world, C).contains("only on a or b"), "{}", problem(world, C));
+    });
+}
+
+#[test]
+fn a_standby_that_is_down_is_started_before_the_election() {
+    with(3, |world| {
+        world.inject(B, Fault::Crash);
+        world.inject(A, Fault::PowerOff);
+        wait(world, 15);
+        assert!(world.primary().is_some() && wait(world, 2) > 0);
+    });
+}
+
+#[test]
+fn a_standby_that_does_not_stream_is_reported_and_not_a_candidate() {
+    with(3, |world| {
+        world.inject(C, Fault::Unplug);
+        wait(world, 8);
+        assert!(
+            problem(world, C).contains("not streaming") && !world.report(C).unwrap().is_candidate
+        );
+    });
+}
+
+#[test]
+fn a_switchover_goes_to_the_requested_node() {
+    with(3, |world| {
+        world.inject(C, Fault::Ask(Request::Switchover));
+        wait(world, 10);
+        assert_eq!(world.primary(), Some(C));
+    });
+}
+
+#[test]
+fn a_node_without_room_is_not_promoted() {
+    with(3, |world| {
+        world.inject(B, Fault::FillDisk);
+        wait(world, 2);
+        world.inject(A, Fault::PowerOff);
+        wait(world, 10);
+        assert_eq!(world.primary(), Some(C));
+    });
+}
+
+#[test]
+fn a_primary_that_keeps_crashing_fails_over() {
+    with(3, |world| {
+        let timeline = world.record().unwrap().timeline;
+        for _ in 0..3 {
+            assert_eq!(world.record().unwrap().timeline, timeline);
+            world.inject(A, Fault::Crash);
+            wait(world, 4);
+        }
+        wait(world, 5);
+        assert!(world.record().unwrap().timeline > timeline);
+    });
+}
+
+#[test]
+fn foreign_data_stays_until_an_operator_rebuilds_it() {
+    with(3, |world| {
+        world.inject(B, Fault::Replace);
+        wait(world, 30);
+        assert_eq!((world.report(B).unwrap().state, &world.repairs[..]), (State::Waiting, &[][..]));
+        assert!(problem(world, B).contains("does not belong"));
+        world.inject(B, Fault::Ask(Request::Rebuild));
+        wait(world, 2);
+        assert_eq!(world.repairs[0], (B, Repair::Copy));
+    });
+}
+
+#[test]
+fn an_accepted_loss_promotes_a_stale_standby() {
+    with(2, |world| {
+        world.inject(B, Fault::Unplug);
+        wait(world, 5);
+        world.inject(A, Fault::PowerOff);
+        wait(world, 10);
+        assert_eq!(world.primary(), None);
+        world.inject(B, Fault::Ask(Request::AcceptDataLoss));
+        wait(world, 5);
+        assert_eq!(world.primary(), Some(B));
+    });
+}
