@@ -65,6 +65,14 @@ groups:
         annotations:
           summary: "No instance of {{ $labels.resource }} is promoted"
           description: "'systole explain {{ $labels.resource }}' says why."
+      - alert: ClusterResourceProblem
+        expr: max by (job, resource, node) (systole_resource_problem) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent of {{ $labels.resource }} reports a problem on {{ $labels.node }}"
+          description: "'systole status' describes it."
       - alert: ClusterLinkDown
         expr: systole_link_up == 0 and on (instance, node) max by (instance, node) (systole_link_up) == 1
         for: 1m

@@ -48,7 +48,13 @@ pub enum Trouble {
     GivenUp(String),
     /// This clone runs without a promoted instance.
     NotPromoted(String),
+    /// The agent of a resource reports a problem on a node: the resource and the node.
+    Reported(String, String),
 }
+
+/// Begins the name of a node attribute in which an agent describes a problem of a resource that keeps running. The id
+/// of the resource follows.
+pub const PROBLEM_PREFIX: &str = "#problem-";
 
 /// The kinds of events that an alert agent is called for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -41,7 +41,7 @@ mod unsupported;
 pub mod write;
 
 pub use agent::{AgentTraits, ParameterDigest, operation_digest, unit_name};
-pub use alerts::{Alert, AlertEvents, Trouble, alerts};
+pub use alerts::{Alert, AlertEvents, PROBLEM_PREFIX, Trouble, alerts};
 pub use attrs::{Attrs, Str};
 pub use cache::ModelCache;
 pub use constraint::{

@@ -432,11 +432,19 @@ fn trouble_details(trouble: &Trouble, over: bool) -> Vec<(&'static str, String)>
         Trouble::NotPromoted(id) => {
             (id, "lacks a promoted instance", "no longer lacks a promoted instance")
         }
+        Trouble::Reported(id, _) => {
+            (id, "has a problem: see 'systole status'", "no longer has a problem")
+        }
     };
     let desc = if over { ended } else { begun }.to_owned();
     let rc = i32::from(!over).to_string();
     let subject = if matches!(trouble, Trouble::NotFenced(_)) { "node" } else { "rsc" };
-    vec![("kind", "problem".to_owned()), (subject, id.clone()), ("desc", desc), ("rc", rc)]
+    let mut details =
+        vec![("kind", "problem".to_owned()), (subject, id.clone()), ("desc", desc), ("rc", rc)];
+    if let Trouble::Reported(_, node) = trouble {
+        details.push(("node", node.clone()));
+    }
+    details
 }
 
 #[cfg(test)]

@@ -306,7 +306,7 @@ pub enum Input {
     Load(Load),
     /// An event on this host suggests that something has failed.
     CheckNow(Suspect),
-    /// What the driver has found out about this host, in place of what it has found before.
+    /// What the driver has found out about this host, in place of earlier findings with the same prefix.
     Observed(Vec<Observed>),
     /// Leave the cluster in an orderly way.
     Shutdown,

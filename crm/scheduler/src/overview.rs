@@ -352,7 +352,19 @@ pub fn troubles(cib: &Arc<Doc>, now: Time) -> BTreeSet<Trouble> {
     let tried = view.history.iter().flat_map(|node| &node.resources);
     let given_up = tried.filter(|history| is_given_up(&view, history));
     let given_up = given_up.map(|history| view.resources[history.rsc].shown_id.to_string());
-    lost.chain(resources).chain(given_up.map(Trouble::GivenUp)).collect()
+    let reported =
+        reported_problems(&view).map(|(id, node, _)| Trouble::Reported(id.into(), node.into()));
+    lost.chain(resources).chain(given_up.map(Trouble::GivenUp)).chain(reported).collect()
+}
+
+/// The problems that agents report for resources that keep running: resource, node and description.
+pub fn reported_problems(view: &Overview) -> impl Iterator<Item = (&str, &str, &str)> {
+    view.nodes.iter().filter(|node| node.online).flat_map(|node| {
+        let attrs = node.attrs.iter().filter(|(_, text)| !text.is_empty());
+        attrs.filter_map(|(name, text)| {
+            Some((name.strip_prefix(cib_model::PROBLEM_PREFIX)?, &*node.name, &**text))
+        })
+    })
 }
 
 /// Whether a resource should run and runs nowhere, and has failed too often on this node.

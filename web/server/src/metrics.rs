@@ -26,7 +26,7 @@ use cli_tools::dates::Date;
 use crm_api::{Info, Membership, Request, Response};
 use crm_fencer::{Readiness, Ready, State};
 use crm_history::{Absence, Transition};
-use crm_scheduler::overview::{NodeSort, Overview, RscView, overview};
+use crm_scheduler::overview::{NodeSort, Overview, RscView, overview, reported_problems};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -299,6 +299,11 @@ fn resources(to: &mut Registry, view: &Overview) {
     });
     let help = "The number of promoted instances of each promotable clone that is enabled";
     many(to, "systole_promoted_instances", help, promoted);
+    let problems = reported_problems(view)
+        .map(|(id, node, _)| (vec![("node", node.to_owned()), ("resource", id.to_owned())], 1.0));
+    let help =
+        "1 while an agent reports a problem, such as a database standby that is not streaming";
+    many(to, "systole_resource_problem", help, problems);
     let histories = || {
         view.history.iter().flat_map(|on| {
             let node = view.nodes[on.node].name.to_string();

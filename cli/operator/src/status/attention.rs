@@ -7,7 +7,7 @@ use cib_xml::Doc;
 use crm_api::{Info, Membership};
 use crm_fencer::{Record, State};
 use crm_history::Absence;
-use crm_scheduler::overview::{Overview, lacks_promoted};
+use crm_scheduler::overview::{Overview, lacks_promoted, reported_problems};
 use crm_scheduler::reachability::{self, Unreachable};
 
 use super::{Fencing, Node, RETRIED, VOTES_ONLY};
@@ -106,6 +106,7 @@ pub(super) fn attention(
             "{id} is running, but no instance of it is promoted: see 'systole explain {id}'."
         ));
     }
+    out.extend(reported_problems(view).map(|(id, node, text)| format!("{id} on {node}: {text}.")));
     out.extend(unreachable(view));
     out.extend(problems(view));
     out

@@ -21,7 +21,10 @@ pub(super) struct Observations {
 
 impl Node {
     pub(super) fn observed(&mut self, observed: Vec<Observed>) {
-        self.observations.observed = observed;
+        self.observations
+            .observed
+            .retain(|old| observed.iter().all(|new| new.prefix != old.prefix));
+        self.observations.observed.extend(observed);
         self.observations.is_stale = true;
     }
 
