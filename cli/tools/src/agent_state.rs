@@ -27,7 +27,8 @@ const WELL_KNOWN: [(&str, &str); 7] = [
     ("azure-events", ""),              // azure-events, azure-events-az
 ];
 /// Blocks of cluster properties that belong to agents.
-const WELL_KNOWN_BLOCKS: [&str; 3] = ["mysql_replication", "redis_replication", "SAPHanaSR"];
+const WELL_KNOWN_BLOCKS: [&str; 4] =
+    ["mysql_replication", "redis_replication", "SAPHanaSR", database_replication::names::RECORDS];
 /// How the ids of the constraints of DRBD's fence handler begin.
 const DRBD_FENCE: &str = "drbd-fence-by-handler";
 /// Node attributes that are named after a resource, but are set by the administrator.

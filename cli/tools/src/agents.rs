@@ -11,7 +11,7 @@ const OCF_ROOT: &str = "/usr/lib/ocf";
 /// The provider whose agents are built in, and those agents, which are used if no file has the same
 /// name.
 const NATIVE_PROVIDER: &str = "systole";
-const NATIVE: [&str; 5] = ["container", "dummy", "process", "stateful", "vip"];
+const NATIVE: [&str; 6] = ["container", "dummy", "postgresql", "process", "stateful", "vip"];
 /// Where init scripts are.
 const INIT: &str = "/etc/init.d";
 /// Where systemd looks for units (`systemd.unit(5)`).

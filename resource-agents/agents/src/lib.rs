@@ -1,4 +1,4 @@
-//! The native OCF agents: vip, container, process, dummy, stateful.
+//! The native OCF agents: vip, container, process, postgresql, dummy, stateful.
 //!
 //! Each call of an agent is a separate process with the interface of the OCF Resource Agent API
 //! 1.1: the action is the first argument, parameters are `OCF_RESKEY_*` variables, the result is
@@ -17,8 +17,10 @@
 
 mod container;
 mod dummy;
+mod family;
 mod metadata;
 mod ocf;
+mod postgresql;
 mod process;
 mod statefile;
 mod stateful;
@@ -49,6 +51,7 @@ const AGENTS: &[Agent] = &[
     Agent { metadata: &vip::METADATA, act: vip::act },
     Agent { metadata: &container::METADATA, act: container::act },
     Agent { metadata: &dummy::METADATA, act: dummy::act },
+    Agent { metadata: &postgresql::METADATA, act: postgresql::act },
     Agent { metadata: &process::METADATA, act: process::act },
     Agent { metadata: &stateful::METADATA, act: stateful::act },
 ];
@@ -94,6 +97,7 @@ fn run_with(name: &str, args: &[String], environment: BTreeMap<String, String>) 
             print(&format!("{}\n", agent.metadata.usage()));
             return ExitCode::Success;
         }
+        _ if name == postgresql::METADATA.name && postgresql::INTERNAL.contains(&action) => {}
         _ if !agent.metadata.supports(action) => {
             eprintln!("{}", agent.metadata.usage());
             return ExitCode::Unimplemented;

@@ -1,7 +1,5 @@
 //! `process`: a program that runs in the foreground.
 
-mod family;
-
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,10 +10,10 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 
+use crate::family::{self, Family, Process};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
-use family::{Family, Process};
 
 /// A program that exits within this time after its start has failed to start.
 const SETTLE: Duration = Duration::from_millis(50);

@@ -25,8 +25,12 @@ impl StateFile {
             }
             return Ok(Self { path });
         }
-        let instance = context.instance().replace('/', "_");
-        Ok(Self { path: context.state_folder().join(format!("{agent}-{instance}.state")) })
+        Ok(Self::named(context, &format!("{agent}-{}", context.instance())))
+    }
+
+    /// A file in the state folder.
+    pub(crate) fn named(context: &Context, name: &str) -> Self {
+        Self { path: context.state_folder().join(format!("{}.state", name.replace('/', "_"))) }
     }
 
     /// The same for `monitor` and `stop`: `None` if a start would have refused the parameters.

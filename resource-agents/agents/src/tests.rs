@@ -48,6 +48,11 @@ fn wrong_parameters_are_configuration_errors() {
     check("dummy", "validate-all", &[("OCF_RESKEY_op_sleep", "long")], c);
     check("dummy", "validate-all", &[("OCF_RESKEY_state", "relative")], c);
     check("stateful", "validate-all", &[("OCF_RESKEY_promoted_score", "x")], c);
+    let password = ("OCF_RESKEY_password", "secret");
+    check("postgresql", "validate-all", &[], c);
+    check("postgresql", "validate-all", &[password, ("OCF_RESKEY_durability", "high")], c);
+    check("postgresql", "validate-all", &[password, ("OCF_RESKEY_data_dir", "relative")], c);
+    check("postgresql", "start", &[password], c);
     check("container", "validate-all", &[], c);
     let image = ("OCF_RESKEY_image", "bb:1");
     check("container", "validate-all", &[image, ("OCF_RESKEY_name", "-rf")], c);
@@ -60,7 +65,9 @@ fn wrong_parameters_are_configuration_errors() {
 #[test]
 fn probes_and_stops_accept_invalid_parameters() {
     let state = ("OCF_RESKEY_state", "relative");
-    let cases: [(&str, &[(&str, &str)]); 17] = [
+    let cases: [(&str, &[(&str, &str)]); 19] = [
+        ("postgresql", &[]),
+        ("postgresql", &[("OCF_RESKEY_user", "no-such-user"), ("OCF_RESKEY_port", "x")]),
         ("vip", &[]),
         ("vip", &[("OCF_RESKEY_ip", "10.77.99.1/16")]),
         ("vip", &[("OCF_RESKEY_ip", "192.0.2.77"), ("OCF_RESKEY_nic", "nowhere0")]),

@@ -36,7 +36,6 @@ mod access;
 mod api;
 mod app;
 mod cached;
-mod certificate;
 mod clusters;
 mod connections;
 mod daemon;

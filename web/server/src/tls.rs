@@ -12,8 +12,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::info;
 
+use crate::files;
 use crate::settings::{Settings, Tls};
-use crate::{certificate, files};
 
 /// The files that TLS needs. They are read for each connection, so that a renewed certificate is used
 /// at once.
@@ -46,12 +46,16 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
     if files.certificate.exists() {
         return Ok(files);
     }
-    let made = certificate::make(&names(), Date::now().epoch())
+    let made = crm_certificate::make(&names(), Date::now().epoch())
         .map_err(|_| anyhow!("cannot make a certificate: the system has no random numbers"))?;
     let write = || {
         // The certificate is written last: if it is there, so is its key.
-        files::write(&files.key, 0o600, &certificate::pem("PRIVATE KEY", &made.key))?;
-        files::write(&files.certificate, 0o644, &certificate::pem("CERTIFICATE", &made.certificate))
+        files::write(&files.key, 0o600, &crm_certificate::pem("PRIVATE KEY", &made.key))?;
+        files::write(
+            &files.certificate,
+            0o644,
+            &crm_certificate::pem("CERTIFICATE", &made.certificate),
+        )
     };
     write().with_context(|| {
         format!("cannot keep the server's certificate in {}; see --state-dir", folder.display())

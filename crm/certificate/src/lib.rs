@@ -1,11 +1,13 @@
-//! The certificate that the server makes for itself if none is configured.
+//! Self-signed certificates, for a server that has none configured.
 //!
 //! An X.509 certificate (RFC 5280) is a few nested values in DER (ITU-T X.690): each has a tag, a length
 //! and its content. This writes the one kind that is needed, signed by its own key.
 
+#![forbid(unsafe_code)]
+
 use std::net::IpAddr;
 
-use cli_tools::dates::Date;
+use jiff::Timestamp;
 use ring::error::Unspecified;
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
@@ -32,15 +34,19 @@ const EXT_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
 /// A certificate and its key, both in DER.
-pub(crate) struct Made {
-    pub(crate) certificate: Vec<u8>,
+pub struct Made {
+    /// The certificate.
+    pub certificate: Vec<u8>,
     /// As PKCS #8.
-    pub(crate) key: Vec<u8>,
+    pub key: Vec<u8>,
 }
 
 /// Makes a certificate for a host with these names and addresses; the first one is its subject.
 /// `now` is in seconds since the epoch.
-pub(crate) fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
+///
+/// # Errors
+/// If the system has no random numbers.
+pub fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
     let random = SystemRandom::new();
     let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
     let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random)?.as_ref().to_vec();
@@ -113,8 +119,8 @@ fn alternative(name: &str) -> Vec<u8> {
 }
 
 fn time(seconds: i64) -> Vec<u8> {
-    let text = Date::from_epoch(seconds).text(true);
-    let digits: String = text.chars().filter(char::is_ascii_digit).collect();
+    let time = Timestamp::from_second(seconds).unwrap_or_default();
+    let digits = time.strftime("%Y%m%d%H%M%S").to_string();
     match digits.strip_prefix("20") {
         Some(short) if short < "50" => value(UTC_TIME, &[format!("{short}Z")]),
         _ => value(GENERALIZED_TIME, &[format!("{digits}Z")]),
@@ -122,7 +128,7 @@ fn time(seconds: i64) -> Vec<u8> {
 }
 
 /// The PEM format (RFC 7468).
-pub(crate) fn pem(label: &str, bytes: &[u8]) -> String {
+pub fn pem(label: &str, bytes: &[u8]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = format!("-----BEGIN {label}-----\n");
     for line in bytes.chunks(48) {

@@ -6,17 +6,17 @@ use std::{fs, io};
 
 /// Fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
+pub(crate) struct Process {
     pid: i32,
     parent: i32,
     session: i32,
     /// In clock ticks since the boot. Process ids are reused, so this is part of the identity.
-    pub(super) started: u64,
+    pub(crate) started: u64,
     is_alive: bool,
 }
 
 impl Process {
-    pub(super) fn read(pid: i32) -> Option<Process> {
+    pub(crate) fn read(pid: i32) -> Option<Process> {
         // The name of the program may be in any encoding.
         let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
         Process::parse(pid, &String::from_utf8_lossy(&stat))
@@ -36,7 +36,7 @@ impl Process {
         })
     }
 
-    pub(super) fn all() -> io::Result<Vec<Process>> {
+    pub(crate) fn all() -> io::Result<Vec<Process>> {
         let mut all = Vec::new();
         for entry in fs::read_dir("/proc")? {
             let pid = entry?.file_name().to_str().and_then(|name| name.parse().ok());
@@ -47,11 +47,11 @@ impl Process {
 }
 
 /// Identifies this boot of the host; empty if that is not possible.
-pub(super) fn boot_id() -> String {
+pub(crate) fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-pub(super) struct Family {
+pub(crate) struct Family {
     leader: i32,
     started: u64,
     /// Members that were seen before. One in another session stays a member when its parent ends.
@@ -59,12 +59,12 @@ pub(super) struct Family {
 }
 
 impl Family {
-    pub(super) fn new(leader: i32, started: u64) -> Family {
+    pub(crate) fn new(leader: i32, started: u64) -> Family {
         Family { leader, started, known: BTreeSet::new() }
     }
 
     /// Reads `PID STARTED [BOOT]`. `None` if it is not such a record, or one of an earlier boot.
-    pub(super) fn from_record(text: &str, boot: &str) -> Option<Family> {
+    pub(crate) fn from_record(text: &str, boot: &str) -> Option<Family> {
         let mut words = text.split_whitespace();
         let leader = words.next()?.parse().ok().filter(|pid| *pid > 1)?;
         let started = words.next()?.parse().ok()?;
@@ -72,13 +72,13 @@ impl Family {
         is_current.then(|| Family::new(leader, started))
     }
 
-    pub(super) fn living_leader(&self) -> Option<i32> {
+    pub(crate) fn living_leader(&self) -> Option<i32> {
         let leader = Process::read(self.leader)?;
         (leader.is_alive && leader.started == self.started).then_some(leader.pid)
     }
 
     /// The members among `all` that have not ended.
-    pub(super) fn living(&mut self, all: &[Process]) -> Vec<i32> {
+    pub(crate) fn living(&mut self, all: &[Process]) -> Vec<i32> {
         // The kernel reuses the leader's id only after the last member of its session has ended.
         let is_reused = all.iter().any(|p| p.pid == self.leader && p.started != self.started);
         let is_member = |p: &&Process| {

@@ -1,0 +1,257 @@
+//! The supervisor's connection to the cluster: the record, the members' reports, and this node's attributes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, bail};
+use cib_store::{Operation, Target};
+use cib_xml::{Doc, Style};
+use crm_api::{EventKind, Request, Response, exit};
+use crm_attributes::{Change, Update};
+use crm_ipc::Client;
+use database_replication::{Record, Report, Shared, State, names};
+
+use super::processes::as_root;
+
+/// How often the record and the list of nodes are read without an event, and attributes are sent without a change.
+const REFRESH: Duration = Duration::from_secs(5);
+/// How often a report is sent if only its positions have changed.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+const RECONNECT_AFTER: Duration = Duration::from_millis(200);
+const PROPERTIES: &str = "/cib/configuration/crm_config/cluster_property_set";
+
+fn connect() -> Result<Client, crm_ipc::Error> {
+    as_root(Client::connect)
+}
+
+fn update(name: String, value: Option<String>, private: bool) -> Update {
+    Update { private, ..Update::new("", &name, value.map_or(Change::Delete, Change::Set)) }
+}
+
+fn problem_name(id: &str) -> String {
+    format!("{}{id}", cib_model::PROBLEM_PREFIX)
+}
+
+/// Removes this node's attributes for a stopped instance.
+pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
+    let public = [names::score(id), names::request(id), problem_name(id)];
+    let public = public.into_iter().map(|name| update(name, None, false));
+    let updates = public.chain([update(names::report(id), None, true)]).collect();
+    connect()?.ask(&Request::UpdateAttributes(updates)).map(drop)
+}
+
+/// Replaces the record if its text still is `old`. Returns once that is durable.
+pub(super) fn swap(id: &str, old: Option<&str>, new: &Record) -> anyhow::Result<()> {
+    let name = names::record(id);
+    let mut pair = Doc::new("nvpair");
+    for (attribute, value) in [("id", &name), ("name", &name), ("value", &new.to_string())] {
+        pair.set_attr(pair.root_id(), attribute, value);
+    }
+    let xml = pair.root().to_xml(Style::Pretty);
+    let modify =
+        |target, xml, allow_create| Operation::Modify { target, xml, allow_create, score: false };
+    let operation = match old {
+        Some(old) => modify(
+            Target::XPath(format!("{PROPERTIES}/nvpair[@id='{name}'][@value='{old}']")),
+            xml,
+            false,
+        ),
+        None => {
+            let block = format!("<cluster_property_set id=\"{}\"/>", names::RECORDS);
+            let target = Target::XPath(format!("{PROPERTIES}[@id='{}']", names::RECORDS));
+            let block = modify(Target::Section("crm_config".to_owned()), block, true);
+            Operation::Transaction(vec![block, Operation::Create { target, xml }])
+        }
+    };
+    Ok(connect()?.ask(&Request::Cib { operation, force: false }).map(drop)?)
+}
+
+/// The values that were last sent.
+struct Published {
+    at: Instant,
+    report: Report,
+    score: Option<u32>,
+}
+
+pub(super) struct Cluster {
+    id: String,
+    client: Option<Client>,
+    /// Set by the thread that follows the events.
+    is_outdated: Arc<AtomicBool>,
+    read_at: Option<Instant>,
+    /// The record with its text.
+    pub(super) record: Option<(Record, String)>,
+    /// All configured nodes.
+    pub(super) nodes: Vec<String>,
+    /// This node's first address.
+    pub(super) address: String,
+    published: Option<Published>,
+}
+
+impl Cluster {
+    /// `wake` is called when something may have changed.
+    pub(super) fn open(id: &str, wake: impl Fn() + Send + 'static) -> std::io::Result<Cluster> {
+        let is_outdated = Arc::new(AtomicBool::new(true));
+        let flag = Arc::clone(&is_outdated);
+        std::thread::Builder::new().spawn(move || {
+            loop {
+                let _ = follow_events(&flag, &wake);
+                std::thread::sleep(RECONNECT_AFTER);
+            }
+        })?;
+        let (nodes, address) = Default::default();
+        Ok(Cluster {
+            id: id.to_owned(),
+            client: None,
+            is_outdated,
+            read_at: None,
+            record: None,
+            nodes,
+            address,
+            published: None,
+        })
+    }
+
+    fn ask(&mut self, request: &Request) -> Result<Response, crm_ipc::Error> {
+        let mut client = self.client.take().map_or_else(connect, Ok)?;
+        let answer = client.ask(request);
+        match answer {
+            Ok(_) | Err(crm_ipc::Error::Failed { .. }) => self.client = Some(client),
+            Err(_) => (self.read_at, self.published) = (None, None),
+        }
+        answer
+    }
+
+    fn attributes(
+        &mut self,
+        name: String,
+        node: Option<String>,
+    ) -> anyhow::Result<Vec<(String, String)>> {
+        match self.ask(&Request::QueryAttributes { name: Some(name), node })? {
+            Response::Attributes(all) => {
+                Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
+            }
+            other => bail!("an unexpected answer: {other:?}"),
+        }
+    }
+
+    pub(super) fn read(&mut self) -> anyhow::Result<Shared> {
+        let is_old = self.read_at.is_none_or(|at| at.elapsed() >= REFRESH);
+        if self.is_outdated.swap(false, Ordering::SeqCst) || is_old {
+            self.read_at = None;
+            self.record = self.read_record()?;
+            self.read_nodes()?;
+            self.read_at = Some(Instant::now());
+        }
+        let reports = self.attributes(names::report(&self.id), None)?.into_iter();
+        let reports =
+            reports.filter_map(|(node, text)| Some((node, Report::decode(&text)?))).collect();
+        Ok(Shared { record: self.record.as_ref().map(|(record, _)| record.clone()), reports })
+    }
+
+    /// The next read includes a write that has just ended.
+    pub(super) fn forget(&mut self) {
+        self.read_at = None;
+    }
+
+    fn read_record(&mut self) -> anyhow::Result<Option<(Record, String)>> {
+        let name = names::record(&self.id);
+        let target = Target::XPath(format!("{PROPERTIES}/nvpair[@id='{name}']"));
+        let operation = Operation::Query { target, no_children: false, paths: false };
+        let xml = match self.ask(&Request::Cib { operation, force: false }) {
+            Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => return Ok(None),
+            Ok(Response::Cib(Some(xml))) => Doc::parse(&xml)?,
+            other => bail!("an unexpected answer: {:?}", other?),
+        };
+        let text = xml.root().attr("value").unwrap_or_default();
+        let record = text.parse().map_err(|error: String| anyhow!(error));
+        Ok(Some((
+            record.with_context(|| format!("the property {name} cannot be read"))?,
+            text.to_owned(),
+        )))
+    }
+
+    fn read_nodes(&mut self) -> anyhow::Result<()> {
+        let (Response::Info(info), Response::Membership(ring)) =
+            (self.ask(&Request::Info)?, self.ask(&Request::Membership)?)
+        else {
+            bail!("an unexpected answer about the nodes");
+        };
+        self.nodes = info.nodes.into_iter().map(|(_, name, _)| name).collect();
+        let own = ring.members.into_iter().find(|(id, ..)| *id == ring.local);
+        own.into_iter().for_each(|(.., address)| self.address = address);
+        Ok(())
+    }
+
+    /// An operator's request, which is deleted so that it is only taken once.
+    pub(super) fn take_request(&mut self) -> anyhow::Result<Option<database_replication::Request>> {
+        let name = names::request(&self.id);
+        let found = self.attributes(name.clone(), Some(String::new()))?;
+        let Some((_, text)) = found.into_iter().find(|(_, text)| !text.is_empty()) else {
+            return Ok(None);
+        };
+        self.ask(&Request::UpdateAttributes(vec![update(name, None, false)]))?;
+        Ok(text.parse().ok())
+    }
+
+    /// Sends what has changed. `is_missing` says that the cluster has no report of this node.
+    pub(super) fn publish(
+        &mut self,
+        report: &Report,
+        score: Option<u32>,
+        is_missing: bool,
+    ) -> anyhow::Result<()> {
+        let last = self.published.take().filter(|_| !is_missing);
+        let is_current = |last: &Published| {
+            let is_recent = last.at.elapsed() < REPORT_EVERY && report.final_for.is_none();
+            last.score == score
+                && last.at.elapsed() < REFRESH
+                && (last.report == *report
+                    || (is_recent && essence(&last.report) == essence(report)))
+        };
+        if last.as_ref().is_some_and(is_current) {
+            self.published = last;
+            return Ok(());
+        }
+        let mut updates = vec![update(names::report(&self.id), Some(report.encode()), true)];
+        // The cluster ignores a value that it has already.
+        updates.push(update(names::score(&self.id), score.map(|score| score.to_string()), false));
+        updates.push(update(problem_name(&self.id), report.problem.clone(), false));
+        self.ask(&Request::UpdateAttributes(updates))?;
+        self.published = Some(Published { at: Instant::now(), report: report.clone(), score });
+        Ok(())
+    }
+}
+
+/// A report without the numbers that change all the time.
+fn essence(report: &Report) -> Report {
+    let mut essence = Report { oldest: 0, needs: 0, ..report.clone() };
+    essence.position.iter_mut().for_each(|position| position.offset = 0);
+    essence.lag.values_mut().for_each(|lag| *lag = 0);
+    essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
+    essence
+}
+
+fn follow_events(is_outdated: &AtomicBool, wake: &impl Fn()) -> Result<(), crm_ipc::Error> {
+    let mut client = connect()?;
+    client.ask(&Request::Subscribe)?;
+    let mut configuration = String::new();
+    loop {
+        let Response::Event(event) = client.receive()? else { continue };
+        match event.kind {
+            EventKind::CibChanged(changes) => {
+                // The last number of a version counts changes of the status.
+                let version = changes.map(|changes| changes.version).unwrap_or_default();
+                let epoch = version.rsplit_once('.').map_or("", |(epoch, _)| epoch);
+                if epoch.is_empty() || epoch != configuration {
+                    epoch.clone_into(&mut configuration);
+                    is_outdated.store(true, Ordering::SeqCst);
+                }
+            }
+            EventKind::Membership { .. } => is_outdated.store(true, Ordering::SeqCst),
+            _ => continue,
+        }
+        wake();
+    }
+}

@@ -1,0 +1,145 @@
+//! Finds and runs PostgreSQL's programs.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+use anyhow::{Context, bail};
+use nix::unistd::geteuid;
+
+use super::config::Config;
+
+const VERSION_MIN: u32 = 15;
+const PROGRAMS: [&str; 6] =
+    ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump"];
+/// The user and group that ask a program for its version if the caller is root.
+const NOBODY: u32 = 65534;
+
+/// One version of PostgreSQL.
+#[derive(Clone, Debug)]
+pub(super) struct Installation {
+    directory: PathBuf,
+    pub(super) version: u32,
+}
+
+impl Installation {
+    pub(super) fn find(config: &Config) -> anyhow::Result<Installation> {
+        let of_data = fs::read_to_string(config.place.data.join("PG_VERSION")).ok();
+        let wanted = of_data.and_then(|text| text.trim().parse().ok()).or(config.version);
+        let candidates = config.bin_dir.clone().map_or_else(usual_directories, |own| vec![own]);
+        let found: Vec<Installation> =
+            candidates.into_iter().filter_map(Installation::at).collect();
+        let fits = |found: &&Installation| wanted.is_none_or(|wanted| wanted == found.version);
+        let Some(best) = found.iter().filter(fits).max_by_key(|found| found.version) else {
+            let version = wanted.map(|wanted| format!(" {wanted}")).unwrap_or_default();
+            let place = config.bin_dir.as_ref().map(|own| format!(" in {}", own.display()));
+            bail!(
+                "PostgreSQL{version} is not installed{}: install the server's package, or set bin_dir",
+                place.unwrap_or_default()
+            );
+        };
+        if best.version < VERSION_MIN {
+            bail!("PostgreSQL {} is too old: the agent needs {VERSION_MIN} or later", best.version);
+        }
+        match PROGRAMS.iter().find(|name| !best.directory.join(name).exists()) {
+            Some(name) => bail!("{} lacks {name}: install it", best.directory.display()),
+            None => Ok(best.clone()),
+        }
+    }
+
+    fn at(directory: PathBuf) -> Option<Installation> {
+        let mut found = Installation { directory, version: 0 };
+        let mut command = found.command("postgres");
+        if geteuid().is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        let text = output(command.arg("--version")).ok()?;
+        let number = text.split_whitespace().nth(2)?.split(|c: char| !c.is_ascii_digit()).next()?;
+        found.version = number.parse().ok()?;
+        Some(found)
+    }
+
+    /// A program with an environment of its own, so that its messages are in English.
+    pub(super) fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(self.directory.join(program));
+        self.prepare(&mut command);
+        command
+    }
+
+    /// A user's shell command.
+    pub(super) fn shell(&self, script: &str) -> Command {
+        let mut command = Command::new("/bin/sh");
+        self.prepare(command.args(["-c", script]));
+        command
+    }
+
+    fn prepare(&self, command: &mut Command) {
+        let path = format!("{}:/usr/local/bin:/usr/bin:/bin", self.directory.display());
+        command
+            .env_clear()
+            .env("PATH", path)
+            .env("LANG", "C")
+            .current_dir("/")
+            .stdin(Stdio::null());
+        command.envs(std::env::var_os("HOME").map(|home| ("HOME", home)));
+    }
+}
+
+/// Those of Debian, of the PostgreSQL project's RPM packages, of SUSE, and of other distributions.
+fn usual_directories() -> Vec<PathBuf> {
+    let below = |parent: &str, prefix: &'static str| {
+        let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+        let fits =
+            entries.filter(move |entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        fits.map(|entry| entry.path().join("bin"))
+    };
+    let versioned = below("/usr/lib/postgresql", "").chain(below("/usr", "pgsql-"));
+    let plain = ["/usr/bin", "/usr/local/pgsql/bin"].map(PathBuf::from);
+    let all = versioned.chain(below("/usr/lib", "postgresql")).chain(plain);
+    all.filter(|directory| directory.join("postgres").is_file()).collect()
+}
+
+/// Runs a short command, and returns its standard output.
+pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
+    let program = Path::new(command.get_program()).display().to_string();
+    let Output { status, stdout, stderr } =
+        command.output().with_context(|| format!("cannot run {program}"))?;
+    if !status.success() {
+        bail!(
+            "{}",
+            reason(&String::from_utf8_lossy(&stderr)).unwrap_or(format!("{program}: {status}"))
+        );
+    }
+    Ok(String::from_utf8_lossy(&stdout).into_owned())
+}
+
+/// The line of a program's messages that says best why it has failed, without a time stamp.
+pub(super) fn reason(messages: &str) -> Option<String> {
+    let after = |marks: &[&str], line: &str| {
+        marks.iter().find_map(|mark| Some(line.split_once(mark)?.1.trim().to_owned()))
+    };
+    let is_noise =
+        |line: &&str| line.contains("the database system is") || line.contains("contains errors");
+    let mut lines =
+        messages.lines().rev().filter(|line| !line.trim().is_empty() && !is_noise(line));
+    let severe = lines.clone().find_map(|line| after(&["PANIC:", "error:", "FATAL:"], line));
+    severe.or_else(|| {
+        lines.next().map(|line| after(&["LOG:"], line).unwrap_or(line.trim().to_owned()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_is_the_most_specific_message() {
+        let config = "12:00 LOG:  unrecognized configuration parameter \"x\"\n\
+                      12:00 FATAL:  configuration file \"f\" contains errors\n";
+        assert_eq!(reason(config).unwrap(), "unrecognized configuration parameter \"x\"");
+        let start = "FATAL:  could not map memory\nLOG:  database system is shut down\n";
+        assert_eq!(reason(start).unwrap(), "could not map memory");
+        assert_eq!(reason("\n"), None);
+    }
+}

@@ -1,0 +1,287 @@
+//! Long work on the data: creating, copying and rewinding it.
+//!
+//! The marker says "unusable" while the data is incomplete, so an interruption at any point leads to a new copy. Data
+//! that the agent has not made is moved aside, never deleted.
+
+use std::fs::{self, DirBuilder};
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use database_replication::{Job, Position, Repair, Report};
+
+use super::config::Config;
+use super::directory::{Control, Marker, STANDBY_SIGNAL, is_empty, system, write_file};
+use super::installation::{Installation, output, reason};
+use super::journal::Journal;
+use super::processes::of_server;
+use super::settings::{ROLE, conninfo, main_file, password_file, slot};
+use super::sql::Connection;
+use super::wal::Wal;
+
+const CHECKPOINT_TIME: Duration = Duration::from_secs(3600);
+/// How many of a program's last lines are kept for the reason of a failure.
+const LINES_MAX: usize = 16;
+
+/// Everything that a job needs on its thread.
+pub(super) struct Work {
+    pub(super) config: Config,
+    pub(super) installation: Installation,
+    pub(super) journal: Journal,
+    pub(super) node: String,
+    /// The primary, for a repair.
+    pub(super) source: Report,
+    /// The end of the local log when the server last ran.
+    pub(super) end: Option<Position>,
+    /// In percent.
+    pub(super) progress: Arc<AtomicU8>,
+}
+
+impl Work {
+    pub(super) fn run(&self, job: &Job) -> anyhow::Result<()> {
+        match job {
+            Job::Initialize => self.initialize(),
+            Job::Repair(Repair::Copy, _) => self.copy(),
+            Job::Repair(Repair::Rewind, _) => self.rewind(),
+            Job::Checkpoint => {
+                let sql = Connection::open(&self.config, self.config.response_timeout)?;
+                sql.query("checkpoint", CHECKPOINT_TIME)?;
+                sql.close();
+                Ok(())
+            }
+        }
+    }
+
+    fn data(&self) -> &Path {
+        &self.config.place.data
+    }
+
+    fn initialize(&self) -> anyhow::Result<()> {
+        let place = &self.config.place;
+        let mut marker = self.clear(None)?;
+        let mut initdb = self.installation.command("initdb");
+        initdb.args(["--data-checksums", "--auth-local=peer", "--auth-host=scram-sha-256"]);
+        output(initdb.args(&self.config.initdb_options).arg("--pgdata").arg(self.data()))?;
+        marker = marker.about(system(self.data()));
+        (marker.is_own, marker.is_primary) = (true, true);
+        marker.write(place)
+    }
+
+    /// Empties the data directory for the database `next`, and returns the marker that says so.
+    fn clear(&self, next: Option<String>) -> anyhow::Result<Marker> {
+        let (place, data) = (&self.config.place, self.data());
+        if !of_server(data).is_empty() {
+            bail!("another server runs in {}: stop it", data.display());
+        }
+        let mut marker = Marker::read(place)?;
+        let is_same = system(data).map_or(marker.is_unusable, |found| Some(found) == marker.system);
+        if marker.is_own && is_same && !marker.is_tainted {
+            marker.is_unusable = true;
+            marker.write(place)?;
+            delete_contents(data).with_context(|| format!("cannot empty {}", data.display()))?;
+        } else if !is_empty(data) {
+            let aside = format!("{}.replaced-{}", data.display(), time_stamp());
+            fs::rename(data, &aside).with_context(|| {
+                format!(
+                    "{} was not made by Systole, and cannot be moved aside: empty it",
+                    data.display()
+                )
+            })?;
+            self.journal.note(&format!("the former data is now in {aside}"));
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(data).with_context(|| {
+            format!("cannot create {}: create it for the user {}", data.display(), place.user.name)
+        })?;
+        marker = marker.about(next);
+        (marker.is_own, marker.is_unusable) = (marker.system.is_some(), true);
+        marker.write(place)?;
+        Ok(marker)
+    }
+
+    fn copy(&self) -> anyhow::Result<()> {
+        let Work { config, source, .. } = self;
+        let marker = Marker::read(&config.place)?;
+        if system(self.data()) == source.system && !marker.is_unusable {
+            self.save_diverged().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
+        }
+        let mut marker = self.clear(source.system.clone())?;
+        let mut command = match &config.copy_command {
+            Some(script) => self.installation.shell(script),
+            None => {
+                let mut backup = self.installation.command("pg_basebackup");
+                // Under its slot's name, the copy's WAL stream would count as a synchronous standby.
+                backup.arg("--dbname").arg(conninfo(config, &source.details, "systole_copy"));
+                backup.args(["--checkpoint=fast", "--progress", "--no-password", "--no-manifest"]);
+                backup.arg("--slot").arg(slot(&self.node)).arg("--pgdata").arg(self.data());
+                backup
+            }
+        };
+        command
+            .env("PGDATA", self.data())
+            .env("PGPASSFILE", password_file(config))
+            .env("PGUSER", ROLE);
+        command.env("PGHOST", &source.details.host).env("PGPORT", source.details.port.to_string());
+        self.run_with_progress(&mut command)?;
+        if system(self.data()) != source.system {
+            bail!("the copy is not of this database: check copy_command");
+        }
+        // An existing directory keeps its mode, and the server insists on this one.
+        fs::set_permissions(self.data(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+        write_file(&self.data().join(STANDBY_SIGNAL), "")?;
+        (marker.is_unusable, marker.is_copied) = (false, true);
+        marker.write(&config.place)
+    }
+
+    fn run_with_progress(&self, command: &mut Command) -> anyhow::Result<()> {
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+        let mut lines = Vec::new();
+        let messages = BufReader::new(child.stderr.take().context("its messages are piped")?);
+        for line in messages.split(b'\n').map_while(Result::ok) {
+            let line = String::from_utf8_lossy(&line).into_owned();
+            match line
+                .split_once("%)")
+                .and_then(|(start, _)| start.rsplit('(').next()?.parse().ok())
+            {
+                Some(percent) => self.progress.store(percent, Ordering::Relaxed),
+                None => lines.push(line),
+            }
+            lines.drain(..lines.len().saturating_sub(LINES_MAX));
+        }
+        match child.wait()? {
+            status if status.success() => Ok(()),
+            status => bail!("{}", reason(&lines.join("\n")).unwrap_or(status.to_string())),
+        }
+    }
+
+    fn rewind(&self) -> anyhow::Result<()> {
+        let (config, place) = (&self.config, &self.config.place);
+        let rewind = || {
+            let mut rewind = self.installation.command("pg_rewind");
+            rewind.arg("--source-server").arg(conninfo(
+                config,
+                &self.source.details,
+                "systole_rewind",
+            ));
+            rewind.arg("--no-ensure-shutdown").arg("--target-pgdata").arg(self.data());
+            rewind
+        };
+        // Most failures happen before anything is changed, and must not cost a full copy.
+        output(rewind().arg("--dry-run"))?;
+        self.archive_pending().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
+        self.save_diverged()?;
+        let mut marker = Marker::read(place)?;
+        marker.is_unusable = true;
+        marker.write(place)?;
+        output(&mut rewind())?;
+        write_file(&self.data().join(STANDBY_SIGNAL), "")?;
+        (marker.is_unusable, marker.is_tainted, marker.is_primary) = (false, false, false);
+        marker.is_rewound = true;
+        marker.write(place)
+    }
+
+    /// The new primary does not archive the segments that the former one had yet to.
+    fn archive_pending(&self) -> anyhow::Result<()> {
+        let setting = |name: &str| {
+            let mut server = self.installation.command("postgres");
+            server.args(["-C", name, "-D"]).arg(self.data());
+            output(server.arg(format!("--config-file={}", main_file(&self.config).display())))
+        };
+        let statuses = self.data().join("pg_wal/archive_status");
+        let names = fs::read_dir(&statuses)?
+            .flatten()
+            .filter_map(|entry| entry.file_name().into_string().ok());
+        let mut ready: Vec<String> =
+            names.filter_map(|name| Some(name.strip_suffix(".ready")?.to_owned())).collect();
+        ready.sort();
+        if ready.is_empty() || setting("archive_mode")?.trim() == "off" {
+            return Ok(());
+        }
+        let template = setting("archive_command")?;
+        for name in ready.iter().filter(|_| !template.trim().is_empty()) {
+            let expand =
+                |part: &str| part.replace("%p", &format!("pg_wal/{name}")).replace("%f", name);
+            let script = template.split("%%").map(expand).collect::<Vec<_>>().join("%");
+            let archived = output(self.installation.shell(&script).current_dir(self.data()));
+            archived.with_context(|| format!("cannot archive {name}"))?;
+            fs::rename(
+                statuses.join(format!("{name}.ready")),
+                statuses.join(format!("{name}.done")),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the WAL that the primary does not have.
+    fn save_diverged(&self) -> anyhow::Result<()> {
+        let control = Control::read(&self.installation, self.data())?;
+        let end = self.end.unwrap_or_default().max(control.reached());
+        if self.config.keep_diverged.is_zero() || self.source.continues(end) {
+            return Ok(());
+        }
+        let wal = Wal::list(self.data(), control.segment_bytes())?;
+        let theirs = self.source.position.unwrap_or_default();
+        let from =
+            wal.history(end.timeline).then(end).common_offset(&self.source.history.then(theirs));
+        let saved = self.config.place.home.join("diverged").join(time_stamp());
+        let save = || -> std::io::Result<()> {
+            fs::create_dir_all(&saved)?;
+            for file in wal.files(from, end.offset) {
+                let copy = saved.join(file.file_name().unwrap_or_default());
+                fs::copy(&file, &copy)?;
+                fs::File::open(copy)?.sync_all()?;
+            }
+            fs::File::open(&saved)?.sync_all()
+        };
+        save()
+            .inspect_err(|_| _ = fs::remove_dir_all(&saved))
+            .context("cannot save the diverged WAL")?;
+        let from = Position { offset: from, ..end };
+        self.journal.note(&format!("the WAL from {from} to {end} is saved in {}", saved.display()));
+        Ok(())
+    }
+}
+
+fn time_stamp() -> String {
+    jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string()
+}
+
+/// Includes this database's directories in tablespaces, which a copy needs empty.
+fn delete_contents(data: &Path) -> std::io::Result<()> {
+    let version = fs::read_to_string(data.join("PG_VERSION")).unwrap_or_default();
+    let prefix = format!("PG_{}_", version.trim());
+    for tablespace in fs::read_dir(data.join("pg_tblspc")).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(tablespace.path()).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(&prefix) {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+    }
+    for entry in fs::read_dir(data).into_iter().flatten() {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => fs::remove_dir_all(entry.path())?,
+            false => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(())
+}
+
+/// Deletes saved WAL after its time.
+pub(super) fn expire_diverged(config: &Config) {
+    for entry in fs::read_dir(config.place.home.join("diverged")).into_iter().flatten().flatten() {
+        let age = entry
+            .metadata()
+            .and_then(|saved| saved.modified())
+            .ok()
+            .and_then(|at| at.elapsed().ok());
+        if age.is_some_and(|age| age > config.keep_diverged) {
+            // It is tried again later.
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! The supervisor's log file.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::PathBuf;
+
+use super::config::Place;
+
+/// A file of this size replaces the previous one.
+const BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Clone)]
+pub(super) struct Journal(PathBuf);
+
+impl Journal {
+    pub(super) fn of(place: &Place) -> Journal {
+        Journal(place.home.join("log/agent.log"))
+    }
+
+    /// A full disk must not stop the supervisor, so errors are ignored.
+    pub(super) fn note(&self, text: &str) {
+        if fs::metadata(&self.0).is_ok_and(|file| file.len() > BYTES_MAX) {
+            let _ = fs::rename(&self.0, self.0.with_extension("log.1"));
+        }
+        let line =
+            format!("{:.3} {}\n", jiff::Timestamp::now(), text.replace(char::is_control, " "));
+        let file = OpenOptions::new().append(true).create(true).open(&self.0);
+        let _ = file.and_then(|mut file| file.write_all(line.as_bytes()));
+    }
+}

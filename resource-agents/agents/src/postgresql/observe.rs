@@ -1,0 +1,135 @@
+//! Asks a running server for its state.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use database_replication::{Link, Log, Position, Quorum, Server};
+
+use super::installation::{Installation, output};
+use super::settings::{ROLE, slot, standby_names};
+use super::sql::Connection;
+use super::wal::Wal;
+
+pub(super) const QUERY_TIME: Duration = Duration::from_secs(5);
+/// A receiver counts as streaming once it has lasted this long. One that is refused its WAL ends sooner.
+const STREAMING_AFTER: Duration = Duration::from_millis(100);
+
+/// The receiver comes first: the positions are only final if it had ended before they were read.
+const STATE: &str = "
+    select (select pid from pg_stat_wal_receiver),
+           (select status from pg_stat_wal_receiver),
+           (select wait_event from pg_stat_activity where backend_type = 'startup');
+    select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
+           pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
+           case when r then pg_is_wal_replay_paused() end
+    from pg_is_in_recovery() r, pg_control_checkpoint();
+    select application_name, state, flush_lsn from pg_stat_replication where flush_lsn is not null and usename =";
+
+/// What is needed to interpret the answers.
+pub(super) struct Known<'a> {
+    pub(super) installation: &'a Installation,
+    pub(super) data: &'a Path,
+    pub(super) segment_bytes: u64,
+    /// The quorum in the generated settings.
+    pub(super) quorum: &'a Quorum,
+    pub(super) has_upstream: bool,
+    pub(super) nodes: &'a [String],
+}
+
+/// The observations that a later one depends on.
+#[derive(Default)]
+pub(super) struct Observer {
+    receiver: Option<(String, Instant)>,
+    /// The applied and received offsets at which no further record was found.
+    drained: Option<(u64, Option<u64>)>,
+}
+
+impl Observer {
+    pub(super) fn observe(
+        &mut self,
+        sql: &Connection,
+        known: &Known<'_>,
+    ) -> anyhow::Result<Server> {
+        let rows = sql.query(&format!("{STATE} '{ROLE}'"), QUERY_TIME)?;
+        let [first, second, senders @ ..] = &rows[..] else {
+            bail!("the server's state is incomplete")
+        };
+        let (
+            [pid, status, waits_for],
+            [recovers, end, received, redo, checkpoint, names, is_paused],
+        ) = (&first[..], &second[..])
+        else {
+            bail!("the server's state has unexpected columns");
+        };
+        let offset = |text: &str| Position::parse_offset(text);
+        let (end, checkpoint) =
+            (offset(end).unwrap_or_default(), checkpoint.parse().unwrap_or_default());
+        let wal = Wal::list(known.data, known.segment_bytes)?;
+        let (position, history) = wal.locate(end, checkpoint);
+        let log = Log {
+            position,
+            history,
+            oldest: wal.oldest_offset(),
+            needs: offset(redo).unwrap_or_default(),
+        };
+        if recovers != "t" {
+            let link = |row: &Vec<String>| {
+                let [name, state, flushed] = &row[..] else { return None };
+                let node = known.nodes.iter().find(|node| slot(node) == *name)?;
+                Some((
+                    node.clone(),
+                    Link { has_caught_up: state == "streaming", flushed: offset(flushed)? },
+                ))
+            };
+            let links: BTreeMap<String, Link> = senders.iter().filter_map(link).collect();
+            let is_in_effect = *names == standby_names(known.quorum);
+            let unknown = Quorum { copies: u32::MAX, ..Quorum::default() };
+            let enforced = if is_in_effect { known.quorum.clone() } else { unknown };
+            return Ok(Server::Primary {
+                log,
+                enforced,
+                links,
+                has_checkpoint: checkpoint == position.timeline,
+            });
+        }
+        if is_paused == "t" && !known.has_upstream {
+            sql.query("select pg_wal_replay_resume()", QUERY_TIME)?;
+        }
+        let same = self.receiver.take().filter(|(earlier, _)| earlier == pid);
+        self.receiver =
+            (status == "streaming").then(|| same.unwrap_or((pid.clone(), Instant::now())));
+        let is_streaming =
+            self.receiver.as_ref().is_some_and(|(_, at)| at.elapsed() >= STREAMING_AFTER);
+        let received = offset(received);
+        let is_idle = waits_for == "RecoveryRetrieveRetryInterval" && !known.has_upstream;
+        let is_settled = pid.is_empty()
+            && (received.is_some_and(|received| end >= received)
+                || (is_idle && self.is_drained(known, &wal, position, received)));
+        Ok(Server::Standby { log, is_streaming, is_settled })
+    }
+
+    /// The received log may end within a record, which is never applied. And after a start the server does not know how
+    /// much it had received.
+    fn is_drained(
+        &mut self,
+        known: &Known<'_>,
+        wal: &Wal,
+        at: Position,
+        received: Option<u64>,
+    ) -> bool {
+        let has_record = |timeline: u32| {
+            let start = format!("--start={:X}/{:X}", at.offset >> 32, at.offset & 0xffff_ffff);
+            let mut dump = known.installation.command("pg_waldump");
+            dump.args(["--limit=1", &start, &format!("--timeline={timeline}"), "--path"]);
+            output(dump.arg(known.data.join("pg_wal"))).is_ok_and(|records| !records.is_empty())
+        };
+        // The server does not apply records of a timeline beyond the fork of a later one.
+        let latest = wal.timelines_at(at.offset).next();
+        if self.drained != Some((at.offset, received)) && !latest.is_some_and(has_record) {
+            self.drained = Some((at.offset, received));
+        }
+        self.drained == Some((at.offset, received))
+    }
+}

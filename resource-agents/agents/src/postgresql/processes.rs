@@ -1,0 +1,79 @@
+//! The processes of a server, and the supervisor's user.
+
+use std::ffi::CString;
+use std::fs;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
+
+/// The processes of servers on this data directory. Each is in a session of its own and may outlive the postmaster, but
+/// all work in that directory.
+pub(super) fn of_server(data: &Path) -> Vec<i32> {
+    let data = fs::canonicalize(data).unwrap_or_else(|_| data.to_owned());
+    let deleted = format!("{} (deleted)", data.display());
+    let is_member = |pid: &i32| {
+        let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
+        let is_inside = |cwd: &Path| cwd == data || cwd == Path::new(&deleted);
+        matches!(&name[..], b"postgres\n" | b"postmaster\n")
+            && fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| is_inside(&cwd))
+    };
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_member).collect()
+}
+
+/// A line of `postmaster.pid`, counted from 0.
+pub(super) fn lock_line<T: std::str::FromStr>(data: &Path, line: usize) -> Option<T> {
+    fs::read_to_string(data.join("postmaster.pid")).ok()?.lines().nth(line)?.trim().parse().ok()
+}
+
+/// A process that has ended meanwhile needs no signal.
+pub(super) fn signal(pid: i32, signal: Signal) {
+    let _ = kill(Pid::from_raw(pid), signal);
+}
+
+/// Ends all servers on this data directory: by a fast shutdown within `grace`, otherwise by force.
+pub(super) fn end_server(data: &Path, grace: Duration, timeout: Duration) -> anyhow::Result<()> {
+    let (began, mut left) = (Instant::now(), of_server(data));
+    let postmaster = lock_line(data, 0).filter(|pid| left.contains(pid));
+    for pid in postmaster.iter().filter(|_| !grace.is_zero()) {
+        signal(*pid, Signal::SIGINT);
+        signal(*pid, Signal::SIGCONT);
+    }
+    while let Some(pid) = left.first() {
+        if began.elapsed() >= timeout {
+            bail!("process {pid} of the server is still there after SIGKILL; its storage may hang");
+        }
+        if postmaster.is_none() || began.elapsed() >= grace {
+            left.iter().for_each(|pid| signal(*pid, Signal::SIGKILL));
+        }
+        sleep(Duration::from_millis(10));
+        left = of_server(data);
+    }
+    Ok(())
+}
+
+/// Makes this process act as `user`, whose files it must not touch as root. Only [`as_root`] gets back, and programs
+/// that it runs cannot.
+pub(super) fn become_user(user: &User) -> anyhow::Result<()> {
+    if geteuid().is_root() {
+        initgroups(&CString::new(user.name.as_str())?, user.gid)?;
+        setresgid(user.gid, user.gid, user.gid)?;
+        setresuid(user.uid, user.uid, Uid::from_raw(0))?;
+    }
+    Ok(())
+}
+
+/// Runs `work` as root, in this thread only.
+pub(super) fn as_root<T>(work: impl FnOnce() -> T) -> T {
+    let Some(ids) = getresuid().ok().filter(|ids| ids.saved.is_root()) else { return work() };
+    // SAFETY: the call has no pointers. The C library's function would change all threads.
+    let become_ = |uid: libc::uid_t| unsafe { libc::syscall(libc::SYS_setresuid, -1, uid, -1) };
+    become_(0);
+    let result = work();
+    assert_eq!(become_(ids.effective.as_raw()), 0, "root can become any user");
+    result
+}

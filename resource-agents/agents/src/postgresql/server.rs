@@ -1,0 +1,143 @@
+//! The server as a child of the supervisor.
+
+use std::fs::{self, File};
+use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use database_replication::Role;
+use nix::sys::signal::{SigSet, Signal};
+
+use super::config::Config;
+use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
+use super::installation::{Installation, output, reason};
+use super::processes::{end_server, signal};
+use super::settings::main_file;
+
+/// How long a fast shutdown may take before the server is killed.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(60);
+/// How long killed processes may take to end.
+const KILL_TIME: Duration = Duration::from_secs(10);
+/// How much of the end of a log is searched for the reason of a failure.
+const TAIL_BYTES: u64 = 4096;
+
+/// Settings that a standby needs at least as high as its primary, with their names in the control file.
+const AT_LEAST: [(&str, &str); 5] = [
+    ("max_connections", "max_connections setting"),
+    ("max_locks_per_transaction", "max_locks_per_xact setting"),
+    ("max_prepared_transactions", "max_prepared_xacts setting"),
+    ("max_wal_senders", "max_wal_senders setting"),
+    ("max_worker_processes", "max_worker_processes setting"),
+];
+
+/// A running postmaster.
+pub(super) struct Postmaster {
+    pub(super) pid: i32,
+    /// As it was started, or last seen.
+    pub(super) role: Role,
+    pub(super) started_ms: u64,
+    /// Settings that have the primary's value instead of a lower configured one.
+    pub(super) raised: Vec<String>,
+    stopping_since: Option<Instant>,
+}
+
+impl Postmaster {
+    /// `ended` is called with the reason once no process of the server is left.
+    pub(super) fn start(
+        config: &Config,
+        installation: &Installation,
+        directory: &mut Directory,
+        role: Role,
+        ended: impl FnOnce(String) + Send + 'static,
+    ) -> anyhow::Result<Postmaster> {
+        let data = &config.place.data;
+        // An adopted server may still be running.
+        end_server(data, SHUTDOWN_TIME, SHUTDOWN_TIME + KILL_TIME)?;
+        // Its process id may have been reused after a reboot.
+        let _ = fs::remove_file(data.join("postmaster.pid"));
+        let server = || {
+            let mut server = installation.command("postgres");
+            server
+                .arg("-D")
+                .arg(data)
+                .arg(format!("--config-file={}", main_file(config).display()));
+            server
+        };
+        let (mut command, mut raised) = (server(), Vec::new());
+        if role == Role::Standby {
+            directory.wal()?.forget_skips()?;
+            if !data.join(STANDBY_SIGNAL).exists() {
+                write_file(&data.join(STANDBY_SIGNAL), "")?;
+            }
+            directory.update(|marker| marker.is_primary = false)?;
+            let control = Control::read(installation, data)?;
+            for (name, recorded) in AT_LEAST.map(|(name, field)| (name, control.number(field))) {
+                let configured = output(server().args(["-C", name]))?;
+                if configured.trim().parse().is_ok_and(|configured: u64| configured < recorded) {
+                    command.arg(format!("--{name}={recorded}"));
+                    raised.push(name.to_owned());
+                }
+            }
+        }
+        // These would kill a postmaster that has yet to install its handlers. It unblocks them then.
+        let deferred = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT]);
+        // SAFETY: between fork and exec only pthread_sigmask is called, which is async-signal-safe.
+        unsafe { command.pre_exec(move || Ok(deferred.thread_block()?)) };
+        let logs = config.place.home.join("log");
+        let log = File::create(logs.join("start.log")).context("cannot create the server's log")?;
+        let mut child =
+            command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot run postgres")?;
+        let (pid, data) = (i32::try_from(child.id())?, data.clone());
+        std::thread::Builder::new().spawn(move || {
+            let status = child.wait();
+            // Backends outlive a killed postmaster, and could still acknowledge commits.
+            while end_server(&data, Duration::ZERO, KILL_TIME).is_err() {}
+            ended(match status {
+                Ok(status) if status.code().is_some() => {
+                    last_error(&logs).unwrap_or(status.to_string())
+                }
+                Ok(status) => format!("the postmaster was ended by {status}"),
+                Err(error) => error.to_string(),
+            });
+        })?;
+        let started_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
+        Ok(Postmaster { pid, role, started_ms, raised, stopping_since: None })
+    }
+
+    pub(super) fn reload(&self) {
+        signal(self.pid, Signal::SIGHUP);
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.stopping_since.get_or_insert_with(Instant::now);
+        signal(self.pid, Signal::SIGINT);
+        signal(self.pid, Signal::SIGCONT);
+    }
+
+    pub(super) fn kill(&self) {
+        signal(self.pid, Signal::SIGKILL);
+    }
+
+    /// Whether it was told to stop. It is killed if that takes too long.
+    pub(super) fn is_stopping(&self) -> bool {
+        if self.stopping_since.is_some_and(|since| since.elapsed() >= SHUTDOWN_TIME) {
+            self.kill();
+        }
+        self.stopping_since.is_some()
+    }
+}
+
+/// The reason at the end of the server's latest log file.
+fn last_error(logs: &Path) -> Option<String> {
+    let entries = fs::read_dir(logs).ok()?.flatten();
+    let of_server =
+        entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("agent"));
+    let latest =
+        of_server.max_by_key(|entry| entry.metadata().and_then(|file| file.modified()).ok())?;
+    let (mut file, mut tail) = (File::open(latest.path()).ok()?, Vec::new());
+    file.seek(SeekFrom::Start(file.metadata().ok()?.len().saturating_sub(TAIL_BYTES))).ok()?;
+    file.take(TAIL_BYTES).read_to_end(&mut tail).ok()?;
+    reason(&String::from_utf8_lossy(&tail))
+}

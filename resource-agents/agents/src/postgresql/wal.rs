@@ -1,0 +1,156 @@
+//! The segments and timeline histories in `pg_wal`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use database_replication::{History, Position};
+
+use super::directory::write_file;
+
+/// A history file for a timeline that is skipped. A server promotes onto the first number that has no file, and does not
+/// follow a timeline without a parent.
+const SKIPPED: &str = "# Systole has skipped this timeline.\n";
+
+/// A listing of the directory.
+pub(super) struct Wal {
+    directory: PathBuf,
+    segment_bytes: u64,
+    /// Numbers and timelines.
+    segments: BTreeSet<(u64, u32)>,
+    histories: BTreeSet<u32>,
+}
+
+impl Wal {
+    pub(super) fn list(data: &Path, segment_bytes: u64) -> anyhow::Result<Wal> {
+        let directory = data.join("pg_wal");
+        let entries = fs::read_dir(&directory);
+        let entries = entries.with_context(|| format!("cannot list {}", directory.display()))?;
+        let (segments, histories) = Default::default();
+        let mut wal =
+            Wal { directory, segment_bytes: segment_bytes.clamp(1, 1 << 30), segments, histories };
+        for name in entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
+            let part = |at: usize| u32::from_str_radix(name.get(at..at + 8)?, 16).ok();
+            match (part(0), part(8), part(16)) {
+                (Some(timeline), Some(high), Some(low)) if name.len() == 24 => {
+                    wal.segments
+                        .insert((u64::from(high) * wal.per_group() + u64::from(low), timeline));
+                }
+                (Some(timeline), ..) if &name[8..] == ".history" => {
+                    _ = wal.histories.insert(timeline)
+                }
+                _ => {}
+            }
+        }
+        Ok(wal)
+    }
+
+    fn per_group(&self) -> u64 {
+        (1 << 32) / self.segment_bytes
+    }
+
+    fn history_file(&self, timeline: u32) -> PathBuf {
+        self.directory.join(format!("{timeline:08X}.history"))
+    }
+
+    pub(super) fn history(&self, timeline: u32) -> History {
+        let end = |line: &str| {
+            let mut words = line.split_whitespace();
+            let timeline = words.next()?.parse().ok()?;
+            Some(Position { timeline, offset: Position::parse_offset(words.next()?)? })
+        };
+        let text = fs::read_to_string(self.history_file(timeline)).unwrap_or_default();
+        History::new(text.lines().filter_map(end).collect())
+    }
+
+    /// The highest timeline with a real history.
+    pub(super) fn newest_timeline(&self) -> u32 {
+        let is_real = |timeline: &u32| self.history(*timeline) != History::default();
+        self.histories.iter().rev().copied().find(is_real).unwrap_or(1)
+    }
+
+    /// The timelines that have a segment with the byte at `offset`, the latest first.
+    pub(super) fn timelines_at(&self, offset: u64) -> impl Iterator<Item = u32> {
+        let number = offset / self.segment_bytes;
+        self.segments.range((number, 0)..=(number, u32::MAX)).rev().map(|(_, timeline)| *timeline)
+    }
+
+    /// The position of a server whose log ends at `offset`. The history files alone do not tell: a diverged standby
+    /// fetches that of a timeline which it cannot follow.
+    pub(super) fn locate(&self, offset: u64, checkpoint_timeline: u32) -> (Position, History) {
+        let latest = self.timelines_at(offset.saturating_sub(1)).next();
+        let latest = latest.unwrap_or_default().max(checkpoint_timeline);
+        let position = self.history(latest).locate(latest, offset);
+        (position, self.history(position.timeline))
+    }
+
+    pub(super) fn oldest_offset(&self) -> u64 {
+        self.segments.first().map_or(0, |(number, _)| number * self.segment_bytes)
+    }
+
+    /// The files with the log between two offsets, and all histories.
+    pub(super) fn files(&self, from: u64, to: u64) -> Vec<PathBuf> {
+        let numbers = from / self.segment_bytes..=to / self.segment_bytes;
+        let file = |(number, timeline): &(u64, u32)| {
+            let (high, low) = (number / self.per_group(), number % self.per_group());
+            self.directory.join(format!("{timeline:08X}{high:08X}{low:08X}"))
+        };
+        let segments =
+            self.segments.iter().filter(|(number, _)| numbers.contains(number)).map(file);
+        segments.chain(self.histories.iter().map(|timeline| self.history_file(*timeline))).collect()
+    }
+
+    /// Makes the next promotion from `current` begin `timeline`.
+    pub(super) fn skip_to(&self, current: u32, timeline: u32) -> anyhow::Result<()> {
+        let mut missing =
+            (current + 1..timeline).filter(|skipped| !self.histories.contains(skipped));
+        missing.try_for_each(|skipped| write_file(&self.history_file(skipped), SKIPPED))
+    }
+
+    /// Undoes [`Wal::skip_to`] if no promotion has followed. A server would take the last file as its target, and fail.
+    pub(super) fn forget_skips(&self) -> anyhow::Result<()> {
+        for timeline in self.histories.range(self.newest_timeline() + 1..) {
+            fs::remove_file(self.history_file(*timeline))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SEGMENT: u64 = 16 << 20;
+
+    fn data(segments: &[&str]) -> tempfile::TempDir {
+        let data = tempfile::tempdir().unwrap();
+        let wal = data.path().join("pg_wal");
+        fs::create_dir(&wal).unwrap();
+        fs::write(wal.join("00000002.history"), "1\t1/3000100\tno recovery target\n").unwrap();
+        segments.iter().for_each(|name| fs::write(wal.join(name), "").unwrap());
+        data
+    }
+
+    #[test]
+    fn a_history_without_a_segment_does_not_change_the_timeline() {
+        let locate = |segments: &[&str], offset: u64| {
+            let data = data(segments);
+            Wal::list(data.path(), SEGMENT).unwrap().locate(offset, 1).0.to_string()
+        };
+        let (old, new) = ("000000010000000100000003", "000000020000000100000003");
+        assert_eq!(locate(&[old], 0x1_0300_0200), "1:1/3000200");
+        assert_eq!(locate(&[old, new], 0x1_0300_0200), "2:1/3000200");
+        assert_eq!(locate(&[old, new], 0x1_0300_0100), "1:1/3000100");
+    }
+
+    #[test]
+    fn skipped_timelines_are_forgotten_without_a_promotion() {
+        let data = data(&[]);
+        let list = || Wal::list(data.path(), SEGMENT).unwrap();
+        list().skip_to(2, 5).unwrap();
+        assert_eq!((list().histories.len(), list().newest_timeline()), (3, 2));
+        list().forget_skips().unwrap();
+        assert_eq!(Vec::from_iter(list().histories), [2]);
+    }
+}

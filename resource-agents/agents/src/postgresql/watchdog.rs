@@ -1,0 +1,133 @@
+//! Detects a server or storage that hangs. Each check has a thread, because it may hang too.
+
+use std::fs::{self, OpenOptions};
+use std::io::{ErrorKind, Write};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{Builder, sleep};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use super::config::Config;
+use super::journal::Journal;
+use super::processes::signal;
+use super::sql::{Connection, Error};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// A postmaster that still gets to run is overloaded, which a failover would not cure. It has this many timeouts.
+const OVERLOAD_FACTOR: u32 = 6;
+/// PostgreSQL's tools ignore files with this prefix.
+const PROBE_FILE: &str = "pgsql_tmp.systole";
+
+struct State {
+    config: Config,
+    postmaster: Option<i32>,
+    writing_since: Option<Instant>,
+    write_error: Option<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Watchdog(Arc<Mutex<State>>);
+
+impl Watchdog {
+    pub(super) fn start(config: &Config, journal: Journal) -> std::io::Result<Watchdog> {
+        let state = State {
+            config: config.clone(),
+            postmaster: None,
+            writing_since: None,
+            write_error: None,
+        };
+        let watchdog = Watchdog(Arc::new(Mutex::new(state)));
+        let (server, storage) = (watchdog.clone(), watchdog.clone());
+        Builder::new().spawn(move || server.check_server(&journal))?;
+        Builder::new().spawn(move || storage.check_storage())?;
+        Ok(watchdog)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn configure(&self, config: &Config) {
+        self.state().config = config.clone();
+    }
+
+    pub(super) fn watch(&self, postmaster: Option<i32>) {
+        self.state().postmaster = postmaster;
+    }
+
+    /// Why the storage cannot be used, if it cannot.
+    pub(super) fn fault(&self) -> Option<String> {
+        let state = self.state();
+        let limit = state.config.response_timeout;
+        let hangs = state.writing_since.is_some_and(|since| since.elapsed() >= limit);
+        let hung = hangs
+            .then(|| format!("the storage has not completed a write in {} s", limit.as_secs()));
+        hung.or(state.write_error.clone())
+    }
+
+    /// Waits for the next check of a running server.
+    fn next(&self) -> (Config, i32) {
+        loop {
+            sleep(INTERVAL);
+            let state = self.state();
+            if let Some(pid) = state.postmaster {
+                return (state.config.clone(), pid);
+            }
+        }
+    }
+
+    /// Only a new connection needs the postmaster. A refusal, as for too many clients, is an answer too.
+    fn check_server(&self, journal: &Journal) {
+        let (mut watched, mut timeouts) = (0, 0);
+        loop {
+            let (config, pid) = self.next();
+            let before = switches(pid);
+            match Connection::open(&config, config.response_timeout) {
+                Err(Error::TimedOut) => timeouts = if watched == pid { timeouts + 1 } else { 1 },
+                answer => {
+                    answer.into_iter().for_each(Connection::close);
+                    timeouts = 0;
+                }
+            }
+            watched = pid;
+            let has_hung = timeouts >= OVERLOAD_FACTOR || (timeouts > 0 && switches(pid) == before);
+            if has_hung && self.state().postmaster == Some(pid) {
+                journal.note("the server accepts no connection, and is killed");
+                signal(pid, Signal::SIGKILL);
+            }
+        }
+    }
+
+    fn check_storage(&self) {
+        loop {
+            let data = self.next().0.place.data;
+            self.state().writing_since = Some(Instant::now());
+            let written = [data.join(PROBE_FILE), data.join("pg_wal").join(PROBE_FILE)]
+                .iter()
+                .try_for_each(|path| {
+                    let mut file =
+                        OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+                    file.write_all(b"Systole checks with this file that the storage works.\n")?;
+                    file.sync_data()
+                });
+            // A full disk is reported separately, and a job may have removed the directory.
+            let is_fault = |error: &std::io::Error| {
+                !matches!(
+                    error.kind(),
+                    ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::NotFound
+                )
+            };
+            let mut state = self.state();
+            state.writing_since = None;
+            state.write_error =
+                written.err().filter(is_fault).map(|error| format!("the storage fails: {error}"));
+        }
+    }
+}
+
+/// The lines with a process's context switches, which change whenever it runs.
+fn switches(pid: i32) -> Vec<String> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    status.lines().filter(|line| line.contains("ctxt_switches")).map(str::to_owned).collect()
+}
