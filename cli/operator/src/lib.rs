@@ -16,6 +16,7 @@ pub mod change;
 pub mod changes;
 mod cluster;
 pub mod constraint;
+pub mod database;
 pub mod deletion;
 pub mod disruption;
 pub mod drill;

@@ -3,6 +3,7 @@
 //! Every node is a simulated host (namespaces) with its own BMC, and runs the real daemon;
 //! nothing but this program is needed, and not even root.
 
+mod database;
 mod steps;
 mod work;
 
@@ -42,6 +43,9 @@ pub(crate) struct Args {
     /// End after the failover instead of waiting for Ctrl-C
     #[arg(long)]
     once: bool,
+    /// Fail over a PostgreSQL database while a client writes; needs root and PostgreSQL
+    #[arg(long)]
+    database: bool,
     /// Folder for the hosts' disks and logs
     #[arg(long)]
     work: Option<PathBuf>,
@@ -55,10 +59,11 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         return serve(port);
     }
     let is_root = nix::unistd::geteuid().is_root();
+    let persistent = args.database.then(|| database::home(is_root)).transpose()?;
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
     let work = Work::new(args.work.as_deref())?;
-    let result = Demo::new(&work, is_root, &stop).and_then(|demo| demo.play(args));
+    let result = Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.play(args));
     // Ctrl-C is how it is meant to end, at any moment.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
@@ -119,13 +124,20 @@ fn say(text: &str) {
 }
 
 impl Demo {
-    fn new(work: &Work, is_root: bool, stop: &Arc<AtomicBool>) -> anyhow::Result<Demo> {
+    /// Each node gets a directory of its own in place of `persistent`.
+    fn new(
+        work: &Work,
+        is_root: bool,
+        persistent: Option<PathBuf>,
+        stop: &Arc<AtomicBool>,
+    ) -> anyhow::Result<Demo> {
         let work = work.path.as_path();
         let exe = std::env::current_exe().context("cannot find this program")?;
         work::clear(work)?;
         work::write_configuration(work)?;
         work::link_tools(work, &exe)?;
         let mut hosts: Vec<HostConfig> = NODES.iter().map(|n| work::node(n, work, &exe)).collect();
+        hosts.iter_mut().for_each(|host| host.persistent.extend(persistent.clone()));
         hosts.push(HostConfig { has_bmc: false, ..HostConfig::new(CLIENT, &[]) });
         let hosts = Hosts::new(Config {
             work: work.to_owned(),
@@ -149,7 +161,15 @@ impl Demo {
                     if info.dc.is_some() && info.nodes.iter().all(|n| n.2))
             })
         })?;
-        self.configure()?;
+        self.configure(!args.database)?;
+        if args.database {
+            self.play_database()?;
+            return if args.once {
+                Ok(())
+            } else {
+                self.linger(NODES[1], &format!("psql -U postgres -h {VIP}"))
+            };
+        }
         let (sender, seen) = mpsc::channel();
         let probe = self.probe(sender.clone())?;
         self.wait_for_answer(&seen, None)?;
@@ -164,7 +184,7 @@ impl Demo {
         let survivor = self.fail_over(&sender, &seen)?;
         probe.store(true, Ordering::Release);
         if !args.once {
-            self.linger(survivor)?;
+            self.linger(survivor, &format!("curl http://{VIP}/"))?;
         }
         Ok(())
     }
@@ -202,7 +222,8 @@ impl Demo {
         Ok(Client::connect_to(&self.run_dir(node)?.join("systole.sock"))?)
     }
 
-    fn configure(&self) -> anyhow::Result<()> {
+    /// Creates the fence devices, and the web service if `has_web`.
+    fn configure(&self, has_web: bool) -> anyhow::Result<()> {
         say("Configuring it, as an operator would:");
         let exe = std::env::current_exe().context("cannot find this program")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
@@ -258,6 +279,7 @@ impl Demo {
             "--group",
             "web",
         ]);
+        commands.retain(|words| has_web || words[0] != "resource");
         // Run in this process, as any user could read a password on a command line. Warnings are
         // given for the final configuration only: until then, nodes lack a fence device.
         let mut session = Session::part_of_more(self.client_of(NODES[0])?);
@@ -378,7 +400,7 @@ impl Demo {
     }
 
     /// Says what to try, and shows the status whenever it has changed, until the user ends it.
-    fn linger(&self, survivor: &str) -> anyhow::Result<()> {
+    fn linger(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
         say("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
         let exe = std::env::current_exe().context("cannot find this program")?;
         let exe = exe.display();
@@ -396,7 +418,7 @@ impl Demo {
         let user = if self.is_root { "" } else { " --user --preserve-credentials" };
         let enter = format!("nsenter --target {client}{user} --net");
         say("\nFrom the client host:\n");
-        say(&format!("  {enter} curl http://{VIP}/"));
+        say(&format!("  {enter} {request}"));
         for (node, action) in [(NODES[0], "status"), (NODES[2], "off")] {
             let bmc = self.hosts.bmc_address(node)?;
             say(&format!(

@@ -45,6 +45,7 @@ mod cluster;
 mod compare;
 mod config;
 mod constraint;
+mod database;
 mod demo;
 mod doctor;
 mod drill;
@@ -232,6 +233,9 @@ enum Noun {
     /// Manage resources, groups and clones
     #[command(subcommand)]
     Resource(resource::Verb),
+    /// Create and operate replicated PostgreSQL databases
+    #[command(subcommand)]
+    Database(database::Verb),
     /// Manage location, order and colocation constraints
     #[command(subcommand)]
     Constraint(constraint::Verb),
@@ -422,6 +426,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Stonith(verb), &options),
         },
+        Noun::Database(verb) => {
+            let session = Session::open(&options);
+            session.and_then(|mut session| database::run(&mut session, verb))
+        }
         Noun::Verify(args) => {
             let session = Session::open(&options);
             session.and_then(|mut session| verify::run(&mut session, &args))
@@ -498,6 +506,7 @@ fn carry_out(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Membership => membership::run(session),
         Noun::Cluster(verb) => cluster::run(session, verb),
         Noun::Resource(verb) => resource::run(session, verb),
+        Noun::Database(verb) => database::run(session, verb).map(|_| ()),
         Noun::Constraint(verb) => constraint::run(session, verb),
         Noun::Stonith(verb) => stonith::run(session, verb),
         Noun::Node(verb) => node::run(session, verb),

@@ -39,6 +39,7 @@ use crate::running::Running;
 use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::statistics::{self, Durations};
+use crate::surveys::Surveys;
 use crate::turns::Turns;
 use crate::vips::Vips;
 use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
@@ -146,6 +147,7 @@ struct Daemon {
     archive: Archive,
     agents: Agents,
     vips: Vips,
+    surveys: Surveys,
     remote_nodes: RemoteNodes,
     secrets: Secrets,
     clock: Clock,
@@ -287,6 +289,7 @@ impl Daemon {
             archive,
             agents,
             vips,
+            surveys: Surveys::default(),
             remote_nodes,
             secrets,
             clock,
@@ -330,6 +333,7 @@ impl Daemon {
                 self.input(Input::Load(load));
             }
             self.look_for_troubles();
+            self.surveys.update(&self.node, &self.agents, &self.sender);
             let wait = match self.node.poll_timeout() {
                 Some(at) => at.since(self.clock.now()).min(BEAT),
                 None => BEAT,

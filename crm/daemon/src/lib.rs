@@ -42,6 +42,7 @@ mod running;
 mod secrets;
 mod started;
 mod statistics;
+mod surveys;
 mod systemd;
 mod tasks;
 mod turns;

@@ -9,6 +9,7 @@ mod attributes;
 pub(crate) mod change;
 pub(crate) mod configuration;
 mod constraints;
+mod databases;
 mod entries;
 mod events;
 mod fencing;
@@ -65,6 +66,9 @@ pub(crate) fn routes() -> Router<App> {
         .route("/fail-counts", get(relations::fail_counts))
         .route("/constraints", get(constraints::list).post(constraints::create))
         .route("/constraints/{id}", put(constraints::replace).delete(constraints::delete))
+        .route("/databases", get(databases::list).post(databases::create))
+        .route("/databases/{id}", get(databases::show).delete(databases::delete))
+        .route("/databases/{id}/actions", post(databases::act))
         .route("/entries", get(entries::list).post(entries::create))
         .route("/entries/{kind}/{id}", patch(entries::update).delete(entries::delete))
         .route("/secrets", get(secrets::list))
@@ -132,6 +136,11 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         constraints::create,
         constraints::replace,
         constraints::delete,
+        databases::list,
+        databases::show,
+        databases::create,
+        databases::act,
+        databases::delete,
         entries::list,
         entries::create,
         entries::update,

@@ -93,7 +93,7 @@ pub(super) fn answer(changed: Changed) -> Answer {
 
 /// What the server's user can find out about agents. They check parameters as root only, so that is
 /// left to the verbs.
-struct Unprivileged;
+pub(super) struct Unprivileged;
 
 impl Agents for Unprivileged {
     fn metadata(&self, agent: &Agent) -> Option<String> {

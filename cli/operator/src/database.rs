@@ -1,0 +1,151 @@
+//! Databases: a promotable clone of `ocf:systole:postgresql` with its addresses.
+
+mod adopt;
+mod check;
+mod create;
+mod operate;
+mod settings;
+mod status;
+
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use cib_xml::{Doc, Node};
+use crm_api::{Request, Response, exit};
+use crm_attributes::Update;
+use database_replication::{Record, Report, Reports, election, names};
+
+use crate::edit::{pairs_of, refusal, unknown};
+use crate::{Cluster, resource};
+
+pub use create::{Created, New, create, delete, wait_until_ready};
+pub use operate::{loss, promote, rebuild, switchover, switchover_target};
+pub use settings::set;
+pub use status::{Instance, Status, status};
+
+const AGENT: &str = "ocf:systole:postgresql";
+const POLL: Duration = Duration::from_millis(50);
+
+/// Gets a line about each step of a command that takes a while.
+pub type Tell<'a> = &'a mut dyn FnMut(&str);
+
+fn primitives(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
+    let all = resource::resources(cib).into_iter().flat_map(Node::descendants);
+    all.filter(|element| element.name() == "primitive")
+}
+
+fn parameter(primitive: Node<'_>, name: &str) -> Option<String> {
+    let pairs = pairs_of(primitive, "instance_attributes").into_iter();
+    pairs.into_iter().find(|(known, _)| known == name).map(|(_, value)| value)
+}
+
+/// The names of all databases.
+pub fn all(cib: &Doc) -> Vec<&str> {
+    let is_database = |p: &Node<'_>| {
+        p.attr("provider") == Some("systole") && p.attr("type") == Some("postgresql")
+    };
+    primitives(cib).filter(is_database).filter_map(|primitive| primitive.attr("id")).collect()
+}
+
+/// The primitive of the database with this name.
+fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
+    let known = all(cib);
+    if known.contains(&id) { resource::find(cib, id) } else { Err(unknown("database", id, &known)) }
+}
+
+/// A database at one moment.
+struct Snapshot {
+    id: String,
+    cib: Doc,
+    record: Option<Record>,
+    reports: Reports,
+}
+
+impl Snapshot {
+    fn read(cluster: &mut Cluster, id: &str) -> anyhow::Result<Snapshot> {
+        cluster.ensure_live()?;
+        let cib = cluster.cib()?;
+        find(&cib, id)?;
+        let name = names::record(id);
+        let text = cib.root().find_id(&name).and_then(|pair| pair.attr("value"));
+        let record = text.map(str::parse).transpose();
+        let record =
+            record.map_err(|error| anyhow!("the property {name} cannot be read: {error}"))?;
+        let reports = attributes(cluster, names::report(id))?.into_iter();
+        let reports =
+            reports.filter_map(|(node, text)| Some((node, Report::decode(&text)?))).collect();
+        Ok(Snapshot { id: id.to_owned(), cib, record, reports })
+    }
+
+    /// The node that accepts writes, and its report.
+    fn primary(&self) -> Option<(&str, &Report)> {
+        let record = self.record.as_ref()?;
+        Some((&record.primary, election::running_primary(record, &self.reports)?))
+    }
+
+    /// The report of a node that a command names.
+    fn report(&self, node: &str) -> anyhow::Result<&Report> {
+        self.reports.get(node).ok_or_else(|| {
+            let running = Vec::from_iter(self.reports.keys().cloned()).join(", ");
+            let running = if running.is_empty() { "no node" } else { &running };
+            refusal(
+                exit::NOSUCH,
+                format!("{} has no instance on {node}; it runs on {running}", self.id),
+            )
+        })
+    }
+
+    /// All reported problems, for a message.
+    fn problems(&self) -> Vec<String> {
+        let problem = |(node, report): (&String, &Report)| {
+            Some(format!("{node}: {}", report.problem.as_ref()?))
+        };
+        self.reports.iter().filter_map(problem).collect()
+    }
+}
+
+/// The values of a node attribute, by node.
+fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String, String)>> {
+    match cluster.ask(Request::QueryAttributes { name: Some(name), node: None })? {
+        Response::Attributes(all) => {
+            Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
+        }
+        other => Err(anyhow!("an unexpected answer: {other:?}")),
+    }
+}
+
+fn ask_member(
+    cluster: &mut Cluster,
+    id: &str,
+    node: &str,
+    request: database_replication::Request,
+) -> anyhow::Result<()> {
+    let update = Update::set(node, &names::request(id), request.name());
+    cluster.ask(Request::UpdateAttributes(vec![update])).map(drop)
+}
+
+/// Polls a database until `is_done`. The error of a timeout begins with `what`.
+fn wait(
+    cluster: &mut Cluster,
+    id: &str,
+    (what, timeout): (&str, Duration),
+    mut is_done: impl FnMut(&Snapshot) -> anyhow::Result<bool>,
+) -> anyhow::Result<Snapshot> {
+    let began = Instant::now();
+    loop {
+        let snapshot = Snapshot::read(cluster, id)?;
+        if is_done(&snapshot)? {
+            return Ok(snapshot);
+        }
+        if began.elapsed() >= timeout {
+            let problems: String =
+                snapshot.problems().iter().map(|text| format!("; {text}")).collect();
+            let reason = format!(
+                "{what} within {} s{problems}; see 'systole database status {id}'",
+                timeout.as_secs()
+            );
+            return Err(refusal(exit::TIMEOUT, reason));
+        }
+        std::thread::sleep(POLL.max(began.elapsed() / 20).min(Duration::from_secs(1)));
+    }
+}

@@ -1,0 +1,179 @@
+//! The state of a database, and what would happen if its primary failed.
+
+use cib_xml::Node;
+use database_replication::{Durability, Record, Report, State, election};
+use serde::Serialize;
+
+use super::{Snapshot, create, find, parameter, primitives};
+use crate::Cluster;
+
+/// A database.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Status {
+    /// Its name.
+    pub id: String,
+    /// The address of the primary.
+    pub address: Option<String>,
+    /// The address of a standby.
+    pub read_address: Option<String>,
+    /// Its port.
+    pub port: u16,
+    /// `strict`, `degrade` or `async`.
+    pub durability: String,
+    /// The guarantee of that setting, in words.
+    pub guarantee: String,
+    /// The node that accepts writes.
+    pub primary: Option<String>,
+    /// The latest timeline.
+    pub timeline: Option<u32>,
+    /// Whether another node would take over now.
+    pub can_fail_over: bool,
+    /// What would happen if the primary failed now, or why there is none.
+    pub outlook: String,
+    /// One for each of its nodes.
+    pub instances: Vec<Instance>,
+}
+
+/// A database on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Instance {
+    /// The node.
+    pub node: String,
+    /// `primary`, `standby` or `stopped`.
+    pub role: String,
+    /// Such as `streaming` or `copying`.
+    pub state: String,
+    /// The timeline of its data.
+    pub timeline: Option<u32>,
+    /// How much WAL it has yet to flush.
+    pub lag_bytes: Option<u64>,
+    /// Whether it counts for commits.
+    pub synchronous: bool,
+    /// Settings that take effect with a restart.
+    pub pending_restart: Vec<String>,
+    /// The progress of a copy, in percent.
+    pub copy_progress: Option<u8>,
+    /// A lasting problem with its remedy.
+    pub problem: Option<String>,
+}
+
+/// The state of the database `id`.
+///
+/// # Errors
+/// If there is none, or the cluster cannot be asked.
+pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
+    let (snapshot, info) = (Snapshot::read(cluster, id)?, cluster.info()?);
+    let primitive = find(&snapshot.cib, id)?;
+    let all = info.nodes.iter().map(|(_, name, _)| name.clone()).collect();
+    let mut nodes = create::listed_nodes(&snapshot.cib, id).unwrap_or(all);
+    nodes.extend(
+        snapshot.reports.keys().filter(|node| !nodes.contains(node)).cloned().collect::<Vec<_>>(),
+    );
+    let durability = parameter(primitive, "durability").and_then(|text| text.parse().ok());
+    let durability = durability.unwrap_or(Durability::default_for(nodes.len()));
+    let address = |id: String| {
+        let is_it = |primitive: &Node<'_>| primitive.attr("id") == Some(&id);
+        primitives(&snapshot.cib).find(is_it).and_then(|vip| parameter(vip, "ip"))
+    };
+    let (can_fail_over, outlook) = outlook(&snapshot, durability);
+    Ok(Status {
+        id: id.to_owned(),
+        address: address(create::address_id(id)),
+        read_address: address(create::read_address_id(id)),
+        port: parameter(primitive, "port")
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(create::PORT),
+        durability: durability.name().to_owned(),
+        guarantee: guarantee(durability, nodes.len()).to_owned(),
+        primary: snapshot.primary().map(|(node, _)| node.to_owned()),
+        timeline: snapshot.record.as_ref().map(|record| record.timeline),
+        can_fail_over,
+        outlook,
+        instances: nodes.into_iter().map(|node| instance(&snapshot, node)).collect(),
+    })
+}
+
+fn guarantee(durability: Durability, nodes: usize) -> &'static str {
+    match durability {
+        Durability::Strict if nodes <= 2 => {
+            "every commit is on two nodes, and writes stop while either node is down"
+        }
+        Durability::Strict => {
+            "every commit is on a standby too, and writes stop while none is streaming"
+        }
+        Durability::Degrade => {
+            "while no standby is streaming, commits are only on the primary, and there is no failover"
+        }
+        Durability::Async => {
+            "commits do not wait for a standby, and a failover may lose the latest ones"
+        }
+    }
+}
+
+fn instance(snapshot: &Snapshot, node: String) -> Instance {
+    let report = snapshot.reports.get(&node);
+    let role = match report.map(|report| report.state) {
+        None => "stopped",
+        Some(State::Primary) => "primary",
+        Some(_) => "standby",
+    };
+    let counts = |record: &Record| record.quorum.copies > 0 && record.quorum.voters.contains(&node);
+    let details = report.map(|report| report.details.clone()).unwrap_or_default();
+    Instance {
+        role: role.to_owned(),
+        state: report.map_or("stopped", |report| report.state.name()).to_owned(),
+        timeline: report.and_then(|report| report.position).map(|position| position.timeline),
+        lag_bytes: snapshot.primary().and_then(|(_, primary)| primary.lag.get(&node).copied()),
+        synchronous: snapshot.record.as_ref().is_some_and(counts),
+        pending_restart: details.pending_restart,
+        copy_progress: details.progress,
+        problem: report.and_then(|report| report.problem.clone()),
+        node,
+    }
+}
+
+fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
+    let Snapshot { id, record, reports, .. } = snapshot;
+    let Some(record) = record else {
+        return (false, "The database has not been created yet.".to_owned());
+    };
+    let is_candidate =
+        |(_, report): &(&String, &Report)| report.is_candidate && report.state != State::Primary;
+    let candidates: Vec<&str> =
+        reports.iter().filter(is_candidate).map(|(node, _)| node.as_str()).collect();
+    let names = candidates.join(" or ");
+    let text = match (snapshot.primary(), election::outlook(record, reports)) {
+        (Some((primary, _)), Ok(_)) if !candidates.is_empty() => {
+            let loss = if record.is_async {
+                "might lose the latest commits"
+            } else {
+                "lose no acknowledged commit"
+            };
+            let is_last = durability == Durability::Strict
+                && reports.len() <= record.quorum.copies as usize + 1;
+            let after = if is_last { " Writes would then wait for another standby." } else { "" };
+            return (
+                true,
+                format!("If {primary} failed now, {names} would take over and {loss}.{after}"),
+            );
+        }
+        (Some((primary, _)), _) => {
+            format!(
+                "If {primary} failed now, no node would take over: no standby is known to have all commits."
+            )
+        }
+        (None, _) if reports.is_empty() => {
+            format!("The database is stopped. Its last primary was {}.", record.primary)
+        }
+        (None, Err(obstacle)) => format!(
+            "There is no primary: {obstacle}. Bring that node back, or see 'systole database promote {id} --node NODE'."
+        ),
+        (None, Ok(_)) if candidates.is_empty() => {
+            "There is no primary, and no node can be promoted yet.".to_owned()
+        }
+        (None, Ok(_)) => format!(
+            "There is no primary. {names} can be promoted; see 'systole explain {id}' if that lasts."
+        ),
+    };
+    (false, text)
+}

@@ -1,0 +1,287 @@
+//! Replicated databases, as `systole database` operates them.
+//!
+//! A change answers once it is complete, with the new status. Only the copies of standbys continue after that.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use cli_operator::disruption::Consent;
+use cli_operator::edit::refusal;
+use cli_operator::{Cluster, database};
+use cli_tools::exit;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::change::Unprivileged;
+use super::input::{Body, Params};
+use super::{ensure_sees_all, shape};
+use crate::access::User;
+use crate::app::App;
+use crate::problem::Problem;
+
+/// A database.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Database {
+    /// Its name.
+    id: String,
+    /// The address of the primary.
+    address: Option<String>,
+    /// The address of a standby.
+    read_address: Option<String>,
+    /// Its port.
+    port: u16,
+    /// `strict`, `degrade` or `async`.
+    durability: String,
+    /// The guarantee of that setting, in words.
+    guarantee: String,
+    /// The node that accepts writes.
+    primary: Option<String>,
+    /// The latest timeline.
+    timeline: Option<u32>,
+    /// Whether another node would take over now.
+    can_fail_over: bool,
+    /// What would happen if the primary failed now, or why there is none.
+    outlook: String,
+    /// One for each of its nodes.
+    instances: Vec<Instance>,
+}
+
+/// A database on one node.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = DatabaseInstance)]
+pub(crate) struct Instance {
+    /// The node.
+    node: String,
+    /// `primary`, `standby` or `stopped`.
+    role: String,
+    /// Such as `streaming` or `copying`.
+    state: String,
+    /// The timeline of its data.
+    timeline: Option<u32>,
+    /// How much WAL it has yet to flush.
+    lag_bytes: Option<u64>,
+    /// Whether it counts for commits.
+    synchronous: bool,
+    /// Settings that take effect with a restart.
+    pending_restart: Vec<String>,
+    /// The progress of a copy, in percent.
+    copy_progress: Option<u8>,
+    /// A lasting problem with its remedy.
+    problem: Option<String>,
+}
+
+/// A PostgreSQL database to create.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = NewDatabase)]
+pub(crate) struct New {
+    /// Its name.
+    id: String,
+    /// The address of the primary.
+    #[schema(value_type = String)]
+    address: IpAddr,
+    /// The address of a standby.
+    #[schema(value_type = Option<String>)]
+    read_address: Option<IpAddr>,
+    /// Its nodes; by default all.
+    #[serde(default)]
+    nodes: Vec<String>,
+    /// Lines for `pg_hba.conf`.
+    #[serde(default)]
+    hba: Vec<String>,
+    /// The data directory of a server to take over.
+    adopt: Option<String>,
+    /// Parameters of the agent.
+    #[serde(default)]
+    parameters: BTreeMap<String, String>,
+}
+
+/// Something to do with a database.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "kebab-case", deny_unknown_fields)]
+#[schema(as = DatabaseAction)]
+pub(crate) enum Order {
+    /// Make a standby the primary.
+    Switchover {
+        /// By default the standby with the least lag.
+        to: Option<String>,
+    },
+    /// Change settings, and restart the servers that need it.
+    Set {
+        /// An empty value resets a setting.
+        settings: BTreeMap<String, String>,
+        /// Leave restarts pending.
+        #[serde(default)]
+        no_restart: bool,
+    },
+    /// Replace the data of a standby with a new copy.
+    Rebuild {
+        /// The standby.
+        node: String,
+    },
+    /// Promote a standby although the node with the latest commits is missing.
+    Promote {
+        /// The standby.
+        node: String,
+        /// Without this, the refusal says what may be lost.
+        #[serde(default)]
+        accept_data_loss: bool,
+    },
+}
+
+/// The result of a change.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = DatabaseChanged)]
+pub(crate) struct Changed {
+    /// The steps that were taken, and warnings.
+    messages: Vec<String>,
+    /// The database afterwards, unless it was deleted.
+    database: Option<Database>,
+}
+
+/// These changes have no preview, so a `dry_run` must not be ignored.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoParams {}
+
+/// All databases.
+#[utoipa::path(get, path = "/api/v1/databases", operation_id = "list_databases", tag = "databases", responses(
+    (status = 200, description = "Their states", body = Vec<Database>),
+))]
+pub(crate) async fn list(
+    State(app): State<App>,
+    user: User,
+) -> Result<Json<Vec<Database>>, Problem> {
+    ensure_sees_all(&app, &user).await?;
+    let read = |cluster: &mut Cluster| {
+        let cib = cluster.cib()?;
+        database::all(&cib).into_iter().map(|id| shape(&database::status(cluster, id)?)).collect()
+    };
+    app.daemon.run(&user.name, read).await.map(Json)
+}
+
+/// One database.
+#[utoipa::path(get, path = "/api/v1/databases/{id}", operation_id = "show_database", tag = "databases",
+    params(("id" = String, Path, description = "Its name")), responses(
+    (status = 200, description = "Its state", body = Database),
+    (status = 404, description = "There is none", body = Problem),
+))]
+pub(crate) async fn show(
+    State(app): State<App>,
+    user: User,
+    Path(id): Path<String>,
+) -> Result<Json<Database>, Problem> {
+    ensure_sees_all(&app, &user).await?;
+    app.daemon
+        .run(&user.name, move |cluster| shape(&database::status(cluster, &id)?))
+        .await
+        .map(Json)
+}
+
+/// Check all nodes, and create a database with its address.
+#[utoipa::path(post, path = "/api/v1/databases", operation_id = "create_database", tag = "databases", request_body = New,
+    responses(
+    (status = 200, description = "It is being set up", body = Changed),
+    (status = 409, description = "A node is not ready, or the name is taken; nothing was changed", body = Problem),
+))]
+pub(crate) async fn create(
+    State(app): State<App>,
+    user: User,
+    _: Params<NoParams>,
+    Body(new): Body<New>,
+) -> Result<Json<Changed>, Problem> {
+    let New { id, address, read_address, nodes, hba, adopt, parameters } = new;
+    let (address, read_address) = (address.to_string(), read_address.map(|ip| ip.to_string()));
+    let params = parameters.into_iter().collect();
+    let new = database::New {
+        id: id.clone(),
+        address,
+        read_address,
+        nodes,
+        hba,
+        adopt,
+        params,
+        force: false,
+    };
+    change(&app, &user, id, move |cluster, _, tell| {
+        let created = database::create(cluster, &new, &Unprivileged, tell)?;
+        created.warnings.iter().for_each(|text| tell(text));
+        Ok(())
+    })
+    .await
+}
+
+/// Switch over, change settings, rebuild a standby, or force a promotion.
+#[utoipa::path(post, path = "/api/v1/databases/{id}/actions", operation_id = "act_on_database", tag = "databases",
+    request_body = Order, params(("id" = String, Path, description = "Its name")), responses(
+    (status = 200, description = "It is done", body = Changed),
+    (status = 404, description = "There is no such database or instance", body = Problem),
+    (status = 409, description = "It is not safe now; nothing was changed", body = Problem),
+))]
+pub(crate) async fn act(
+    State(app): State<App>,
+    user: User,
+    Path(id): Path<String>,
+    _: Params<NoParams>,
+    Body(order): Body<Order>,
+) -> Result<Json<Changed>, Problem> {
+    change(&app, &user, id, move |cluster, id, tell| match order {
+        Order::Switchover { to } => {
+            match database::switchover_target(cluster, id, to.as_deref())? {
+                (old, new) if old == new => Ok(()),
+                (_, new) => database::switchover(cluster, id, &new),
+            }
+        }
+        Order::Set { settings, no_restart } => {
+            let items: Vec<String> =
+                settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            database::set(cluster, id, &items, !no_restart, &Unprivileged, tell)
+        }
+        Order::Rebuild { node } => database::rebuild(cluster, id, &node, tell),
+        Order::Promote { node, accept_data_loss } => {
+            match database::loss(cluster, id, &node)? {
+                Some(loss) if !accept_data_loss => return Err(refusal(exit::UNSAFE, loss)),
+                loss => loss.iter().for_each(|text| tell(text)),
+            }
+            database::promote(cluster, id, &node)
+        }
+    })
+    .await
+}
+
+/// Stop a database and remove it from the cluster. Its data is kept.
+#[utoipa::path(delete, path = "/api/v1/databases/{id}", operation_id = "delete_database", tag = "databases",
+    params(("id" = String, Path, description = "Its name")), responses(
+    (status = 200, description = "It is gone", body = Changed),
+    (status = 404, description = "There is none", body = Problem),
+))]
+pub(crate) async fn delete(
+    State(app): State<App>,
+    user: User,
+    Path(id): Path<String>,
+    _: Params<NoParams>,
+) -> Result<Json<Changed>, Problem> {
+    change(&app, &user, id, |cluster, id, tell| {
+        database::delete(cluster, id, Consent::NOW).map(|text| tell(&text))
+    })
+    .await
+}
+
+async fn change(
+    app: &App,
+    user: &User,
+    id: String,
+    work: impl FnOnce(&mut Cluster, &str, database::Tell<'_>) -> anyhow::Result<()> + Send + 'static,
+) -> Result<Json<Changed>, Problem> {
+    ensure_sees_all(app, user).await?;
+    let run = move |cluster: &mut Cluster| {
+        let mut messages = Vec::new();
+        work(cluster, &id, &mut |text| messages.push(text.to_owned()))?;
+        let exists = database::all(&cluster.cib()?).contains(&id.as_str());
+        let database = exists.then(|| shape(&database::status(cluster, &id)?)).transpose()?;
+        Ok(Changed { messages, database })
+    };
+    app.daemon.run(&user.name, run).await.map(Json)
+}
