@@ -5,6 +5,7 @@
 //! results are in `manual/src/performance.md`.
 
 mod config;
+mod database;
 mod failover;
 mod fences;
 mod figures;
@@ -33,6 +34,8 @@ use clap::Parser;
 /// Measures Systole beside Pacemaker and Corosync on this machine.
 #[derive(Parser)]
 enum Verb {
+    /// Time without writes to PostgreSQL after four faults, beside Patroni. Needs root and postgresql-15
+    Database(database::Args),
     /// Time from a power cut until the fence is confirmed, for each kind of device. Needs root,
     /// ipmitool and the unpacked packages of the end-to-end tests
     Fences(fences::Args),
@@ -61,6 +64,7 @@ fn main() -> anyhow::Result<()> {
     let verb = Verb::parse();
     build_systole()?;
     match verb {
+        Verb::Database(args) => database::run(&args),
         Verb::Fences(args) => fences::run(&args),
         Verb::Figures(args) => figures::run(&args),
         Verb::Groups(args) => groups::run(&args),

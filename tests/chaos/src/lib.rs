@@ -21,11 +21,13 @@
 //! outcome may differ. A failing list is shortened by trying parts of it ([`shrink`]).
 //!
 //! Another kind of run separates two nodes again and again ([`split`]): exactly one has to survive.
+//! A third one injects faults into a database while clients write ([`database_faults`]).
 //!
 //! Drawing, parsing, checking and shrinking are pure; the rest needs root.
 
 #![forbid(unsafe_code)]
 
+mod database;
 mod faults;
 mod ledger;
 pub mod need;
@@ -36,6 +38,7 @@ mod shrink;
 mod splits;
 mod stage;
 
+pub use database::database_faults;
 pub use faults::{Command, Fault, Kind, Script, Trouble};
 pub use ledger::{Cut, End, Entry, Evidence, Power, Tenure, What};
 pub use round::{Pauses, Report, keep_folder, run};

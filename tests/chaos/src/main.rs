@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
-use tests_chaos::{Report, Script, Split, keep_folder, run, shrink, split};
+use tests_chaos::{Report, Script, Split, database_faults, keep_folder, run, shrink, split};
 
-const USAGE: &str = "usage: cargo xtask chaos (--minutes N | --rounds N | --pauses | --splits N) \
+const USAGE: &str = "usage: cargo xtask chaos (--minutes N | --rounds N | --pauses | --splits N | --database N) \
                      [--hosts 2|3|5] [--seed S] [--replay FILE] [--tries N] [--keep FOLDER] [--keep-all]";
 /// Attempts to find a shorter list of faults that still fails.
 const TRIES: usize = 8;
@@ -25,6 +25,8 @@ struct Options {
     keep_all: bool,
     pauses: bool,
     splits: Option<u64>,
+    /// The number of faults for a database.
+    database: Option<u64>,
 }
 
 fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
@@ -40,6 +42,7 @@ fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
         keep_all: false,
         pauses: false,
         splits: None,
+        database: None,
     };
     while let Some(arg) = args.next() {
         if arg == "--keep-all" {
@@ -58,6 +61,7 @@ fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
             "--rounds" => options.rounds = Some(number()?),
             // Two nodes lose each other so many times, and one of them has to survive each time.
             "--splits" => options.splits = Some(number()?),
+            "--database" => options.database = Some(number()?),
             "--hosts" => {
                 let hosts = number()?;
                 ensure!((2..=9).contains(&hosts), "{hosts} hosts are not between 2 and 9");
@@ -81,7 +85,8 @@ fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
         options.hosts.iter().for_each(|hosts| print!("{}", Script::draw(*hosts, options.seed)));
     }
     let limited = options.minutes.is_some() || options.rounds.is_some();
-    ensure!(limited != options.splits.is_some(), "{USAGE}");
+    let kinds = [limited, options.splits.is_some(), options.database.is_some()];
+    ensure!(kinds.iter().filter(|is_chosen| **is_chosen).count() == 1, "{USAGE}");
     Ok(options)
 }
 
@@ -241,9 +246,10 @@ fn splits(options: &Options, count: u64) -> anyhow::Result<bool> {
 }
 
 fn main() -> ExitCode {
-    let run = |options: Options| match options.splits {
-        Some(count) => splits(&options, count),
-        None => chaos(&options),
+    let run = |options: Options| match (options.splits, options.database) {
+        (Some(count), _) => splits(&options, count),
+        (_, Some(count)) => database_faults(options.hosts[0], count, options.seed).map(|()| true),
+        _ => chaos(&options),
     };
     match options(std::env::args().skip(1)).and_then(run) {
         Ok(true) => ExitCode::SUCCESS,

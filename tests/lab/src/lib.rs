@@ -11,6 +11,7 @@ mod arp;
 mod boot;
 mod certificates;
 mod cluster;
+mod database;
 mod guest;
 mod guests;
 mod ipmi_sim;
@@ -32,9 +33,11 @@ mod users;
 mod watch;
 mod watchdogs;
 mod web;
+mod writers;
 
 pub use certificates::Certificates;
 pub use cluster::{ADD_SECOND_LINK, systole};
+pub use database::Database;
 pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
@@ -51,6 +54,7 @@ pub use terminal::Terminal;
 pub use users::PASSWORD;
 pub use watch::{ArpWatch, Tenure};
 pub use watchdogs::{Loss, Recovery, Watchdogs};
+pub use writers::Writers;
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};

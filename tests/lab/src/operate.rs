@@ -372,7 +372,8 @@ impl Cluster {
     /// The nodes that a BMC has switched off since `since`.
     pub fn fenced(&self, since: Instant) -> BTreeSet<String> {
         let events = self.power_log().events().into_iter();
-        let fences = events.filter(|e| !e.on && e.at >= since && e.by.starts_with("ipmi_sim"));
+        let is_bmc = |by: &str| by.starts_with("ipmi_sim") || by.starts_with("BMC");
+        let fences = events.filter(|e| !e.on && e.at >= since && is_bmc(&e.by));
         fences.map(|event| event.host).collect()
     }
 

@@ -19,7 +19,7 @@ const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 const HOME: &str = "/var/lib/postgresql";
 const DATA: &str = "/var/lib/postgresql/data";
 /// The page of the manual whose commands are run here.
-const PAGE: &str = include_str!("../../../manual/src/postgresql.md");
+const PAGE: &str = include_str!("../../../manual/src/pgsql.md");
 
 /// A block of commands of the page.
 fn block(heading: &str, number: usize) -> String {

@@ -12,6 +12,7 @@ mod booth;
 mod chaos;
 mod console;
 mod container;
+mod database;
 mod demo;
 mod ending;
 mod failures;

@@ -276,6 +276,52 @@ fn login_needs_the_password_and_membership_in_the_group() {
 }
 
 #[test]
+fn a_database_is_created_operated_and_deleted_over_http() {
+    let mut web = Web::start();
+    web.cluster.make_fence_devices();
+    for node in web.cluster.nodes() {
+        web.cluster.sh(node, "mount -t tmpfs -o uid=postgres own /var/lib/postgresql").unwrap();
+    }
+    let token = web.cluster.must("node1", "web token create ann --state-dir /run/web");
+    web.who = format!("--header 'Authorization: Bearer {}'", token.trim());
+    let new = json!({ "id": "pg", "address": "10.77.0.100", "read_address": "10.77.0.101" });
+    assert_eq!(web.send("POST", "/api/v1/databases?dry_run=true", &new, "").0, 400);
+    let (status, created) = web.send("POST", "/api/v1/databases", &new, "");
+    assert_eq!(status, 200, "{created}");
+    let is_redundant = || {
+        let instances = web.get("/api/v1/databases")[0]["instances"].as_array().unwrap().clone();
+        instances.iter().filter(|i| i["state"] == "streaming" && i["synchronous"] == true).count()
+            == 2
+    };
+    web.cluster.wait("both standbys stream", is_redundant);
+
+    let act = |order: Value| web.send("POST", "/api/v1/databases/pg/actions", &order, "");
+    assert_eq!(
+        act(json!({ "action": "switchover", "to": "node3" })).1["database"]["primary"],
+        "node3"
+    );
+    assert_eq!(act(json!({ "action": "rebuild", "node": "node3" })).0, 409);
+    assert_eq!(
+        act(json!({ "action": "promote", "node": "node2", "accept_data_loss": true })).0,
+        409
+    );
+    assert_eq!(act(json!({ "action": "set", "settings": { "work_mem": "8MB" } })).0, 200);
+    web.cluster.wait("the read address is on a standby", || {
+        is_redundant() && web.node_of("pg-read-address").is_some_and(|node| node != "node3")
+    });
+
+    web.cluster.sh("node2", "nft add table ip t; nft add chain ip t c '{ type filter hook output priority 0; }'; nft add rule ip t c tcp dport 5432 drop").unwrap();
+    web.cluster.wait("the metrics show the standby", || {
+        web.ask("GET", "/metrics", "")
+            .1
+            .contains("systole_resource_problem{node=\"node2\",resource=\"pg\"} 1")
+    });
+    assert!(web.ask("GET", "/", "").1.contains("not streaming"));
+    assert_eq!(web.ask("DELETE", "/api/v1/databases/pg", "").0, 200);
+    assert_eq!(web.get("/api/v1/databases"), json!([]));
+}
+
+#[test]
 fn the_cluster_is_shown_changed_and_watched_over_http() {
     let mut web = Web::start();
     web.cluster.make_fence_devices();

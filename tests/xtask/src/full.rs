@@ -80,6 +80,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["agents", "container", "postgresql", "recipes", "routed_ip"]),
     },
     Group {
+        name: "database",
+        contents: "'systole database' with PostgreSQL 15 and 18",
+        tests: Tests::Modules(&["database"]),
+    },
+    Group {
         name: "life-cycle",
         contents: "PostgreSQL with two agents, Redis and DRBD, from creation to deletion",
         tests: Tests::Modules(&["life_cycle"]),
@@ -170,6 +175,7 @@ pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
         packages::can_install().map_err(|reason| anyhow!(reason))?;
         packages::install(&packages::GATE)?;
         packages::install(&packages::FULL)?;
+        packages::install_postgresql_18()?;
         package::build()?;
     }
     nextest::install()?;
@@ -221,6 +227,8 @@ fn new_seed() -> u64 {
 fn fresh_seeds() -> anyhow::Result<()> {
     let simulated = run(gate::simulator().args(["--seeds", FRESH_SEEDS, "--record", gate::SEEDS]));
     let seed = new_seed();
+    let mut database = in_repository(built(PROFILE).join("tests-database"));
+    run(database.args(["--seeds", "2000", "--from", &seed.to_string()]))?;
     let ring_seeds = format!("{seed}-{}", seed + 60);
     println!("Property tests with PROPTEST_RNG_SEED={seed} SEEDS={ring_seeds}");
     let filter = "package(membership-totem) | binary(=random) | binary(=plans)";

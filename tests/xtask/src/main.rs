@@ -30,6 +30,7 @@ usage: cargo xtask COMMAND
   test --full --list      lists the groups
   quick                   the gate without the steps that need root
   chaos --minutes N       random faults on real daemons
+  chaos --database N      N faults on a PostgreSQL database with writers
   previous [COMMIT]       upgrades a cluster of the last release, or of that commit, to this version
   ratchet                 adds newly passing conformance cases to the lists
   libraries               makes Corosync's client libraries

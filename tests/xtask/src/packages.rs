@@ -210,6 +210,30 @@ pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
     packages.fetched.iter().copied().filter(|(package, _)| is_new(package)).try_for_each(fetch)
 }
 
+/// Installs the newest supported PostgreSQL, which Debian 12 lacks, from conda-forge.
+pub(crate) fn install_postgresql_18() -> anyhow::Result<()> {
+    let prefix = Path::new(UNPACKED_IN).join("postgresql-18");
+    if prefix.join("bin/postgres").exists() {
+        return Ok(());
+    }
+    println!("Installing PostgreSQL 18 in {}", prefix.display());
+    let mut create = Command::new("micromamba");
+    create.args([
+        "create",
+        "--yes",
+        "--quiet",
+        "--channel",
+        "conda-forge",
+        "postgresql=18",
+        "--prefix",
+    ]);
+    let status = create.arg(&prefix).stdin(Stdio::null()).status();
+    if !status.context("cannot run micromamba: install it, for PostgreSQL 18")?.success() {
+        bail!("installing PostgreSQL 18 in {} failed", prefix.display());
+    }
+    Ok(())
+}
+
 /// Installs a package of PyPI in its own folder.
 fn fetch((name, version): (&str, &str)) -> anyhow::Result<()> {
     println!("Installing {name} {version} in {UNPACKED_IN}");

@@ -4,7 +4,7 @@ use tests_lab::{Postgresql, UNPACKED, commands, section, without_packages};
 
 use super::{Service, Site, lab, live};
 
-const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
+const PAGE: &str = include_str!("../../../../manual/src/pgsql.md");
 const PSQL: &str =
     "PGCONNECT_TIMEOUT=5 timeout 30 /usr/lib/postgresql/15/bin/psql -U postgres -Atq";
 const HOME: &str = "/var/lib/postgresql";

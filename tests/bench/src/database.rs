@@ -1,0 +1,215 @@
+//! The database beside Patroni: how long a client cannot write after a fault.
+//!
+//! Both run the same PostgreSQL with quorum commit on three hosts. Patroni has no address, so its client tries the
+//! nodes in turn.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use tests_lab::{CLIENT, Cluster, Database, Lab, Writers};
+
+use crate::report::Report;
+
+const PAUSE: Duration = Duration::from_millis(50);
+const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
+/// Patroni's defaults, apart from the shortest lease that it accepts and quorum commit.
+const PATRONI: &str = r#"chown postgres: /var/lib/postgresql; install -d -o postgres /run/postgresql; cd /var/lib/postgresql
+name=$(hostname); ip=10.77.0.${name#node}
+$ETCD --name $name --data-dir etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$ip:2379 \
+    --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$ip:2380 \
+    --initial-cluster node1=http://10.77.0.1:2380,node2=http://10.77.0.2:2380,node3=http://10.77.0.3:2380 &
+cat >patroni.yml <<END
+scope: pg
+name: $name
+restapi: {listen: "0.0.0.0:8008", connect_address: "$ip:8008"}
+etcd3: {hosts: "10.77.0.1:2379,10.77.0.2:2379,10.77.0.3:2379"}
+bootstrap:
+  dcs: {ttl: 20, loop_wait: 2, retry_timeout: 3, synchronous_mode: quorum, postgresql: {use_pg_rewind: true}}
+  initdb: [data-checksums]
+postgresql:
+  listen: 0.0.0.0:5432
+  connect_address: $ip:5432
+  data_dir: /var/lib/postgresql/data
+  bin_dir: /usr/lib/postgresql/15/bin
+  authentication: {superuser: {username: postgres}, replication: {username: replicator}}
+  pg_hba: ["local all all trust", "host all,replication all all trust"]
+watchdog: {mode: "off"}
+END
+exec runuser -u postgres -- $PATRONI patroni.yml"#;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// How often each figure is measured
+    #[arg(long, default_value_t = 3)]
+    runs: u32,
+    /// The program `patroni` (default: measure Systole only)
+    #[arg(long)]
+    patroni: Option<PathBuf>,
+    /// The program `etcd`, for Patroni
+    #[arg(long, default_value = "/usr/bin/etcd")]
+    etcd: PathBuf,
+    /// Print JSON with all values instead of a table
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Fault {
+    PowerCut,
+    Switchover,
+    KilledPostmaster,
+    LostStandby,
+}
+
+/// A running database of either kind.
+struct Subject<'a> {
+    name: &'static str,
+    cluster: &'a Cluster,
+    writers: &'a Writers,
+    /// The hosts for libpq.
+    hosts: &'a str,
+    data: &'a str,
+    switchover: &'a dyn Fn(&str, &str) -> String,
+    /// The primary, once it has two synchronous standbys.
+    primary: &'a dyn Fn() -> Option<String>,
+}
+
+pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+    let mut report = Report::default();
+    with_systole(args, &mut report)?;
+    if let Some(patroni) = &args.patroni {
+        with_patroni(args, patroni, &mut report)?;
+    }
+    report.print(args.json);
+    Ok(())
+}
+
+fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let mut db = Database::without_database(Database::lab("bench-db", 3))?;
+    let (address, hba) = (Database::ADDRESS, Database::HBA);
+    db.run(
+        "node1",
+        &format!("systole database create pg postgresql --address {address} --hba '{hba}' --wait"),
+    )?;
+    db.sql("node1", Writers::TABLE)?;
+    db.start_writers(1, PAUSE)?;
+    let subject = Subject {
+        name: "Systole",
+        cluster: &db,
+        writers: db.writers(),
+        hosts: &address.to_string(),
+        data: &format!("{}/data", Database::HOME),
+        switchover: &|_, to| format!("systole database switchover pg --to {to}"),
+        primary: &|| db.redundant_primary(),
+    };
+    subject.measure_all(args, report)
+}
+
+fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Result<()> {
+    ensure!(args.etcd.exists(), "{} is missing: install etcd-server", args.etcd.display());
+    let lab = Lab::builder("bench-patroni", 3)
+        .persistent("/var/lib/postgresql")
+        .command(["sh", "-c", PATRONI]);
+    let cluster = Cluster::of(lab.env("PATRONI", patroni).env("ETCD", &args.etcd).build()?);
+    cluster.power_on_nodes()?;
+    let control = format!("{}ctl -c /var/lib/postgresql/patroni.yml", patroni.display());
+    let primary = || {
+        let quorum = "select count(*) from pg_stat_replication where sync_state = 'quorum' and state = 'streaming'";
+        let ask =
+            format!("PGCONNECT_TIMEOUT=2 psql -U postgres -h /run/postgresql -Atc \"{quorum}\"");
+        cluster
+            .nodes()
+            .iter()
+            .find(|node| cluster.sh(node, &ask).is_ok_and(|count| count == "2\n"))
+            .cloned()
+    };
+    ensure!(
+        Database::holds_soon(|| primary().is_some()),
+        "Patroni does not start\n{}",
+        cluster.consoles()
+    );
+    cluster.sh(
+        &primary().context("a primary")?,
+        &format!("psql -U postgres -h /run/postgresql -c '{}'", Writers::TABLE),
+    )?;
+    let addresses =
+        cluster.nodes().iter().map(|node| cluster.address(node)).collect::<Result<Vec<_>, _>>()?;
+    let subject = Subject {
+        name: "Patroni",
+        cluster: &cluster,
+        writers: &Writers::start(&cluster, &addresses, 1, PAUSE)?,
+        hosts: "10.77.0.1,10.77.0.2,10.77.0.3",
+        data: "/var/lib/postgresql/data",
+        switchover: &|from, to| {
+            format!("{control} switchover --force --leader {from} --candidate {to}")
+        },
+        primary: &primary,
+    };
+    subject.measure_all(args, report)
+}
+
+impl Subject<'_> {
+    fn wait(&self, what: &str, condition: impl FnMut() -> bool) -> anyhow::Result<()> {
+        ensure!(
+            Database::holds_soon(condition),
+            "{}: not in time: {what}\n{}",
+            self.name,
+            self.cluster.consoles()
+        );
+        Ok(())
+    }
+
+    fn measure_all(&self, args: &Args, report: &mut Report) -> anyhow::Result<()> {
+        let pgbench = format!(
+            "PGCONNECT_TIMEOUT=2 PGTARGETSESSIONATTRS=read-write {PROGRAMS}/pgbench -U postgres -h {}",
+            self.hosts
+        );
+        for load in ["idle", "under load"] {
+            if load != "idle" {
+                self.cluster.sh(CLIENT, &format!("{pgbench} --initialize --scale=2"))?;
+                let repeat = format!(
+                    "while :; do {pgbench} --no-vacuum --client=4 --rate=300 --time=10; sleep 0.2; done"
+                );
+                self.cluster.spawn(CLIENT, &["sh", "-c", &repeat])?;
+            }
+            for _ in 0..args.runs {
+                for (name, fault) in [
+                    ("power cut of the primary", Fault::PowerCut),
+                    ("switchover", Fault::Switchover),
+                    ("postmaster killed", Fault::KilledPostmaster),
+                    ("power cut of a standby", Fault::LostStandby),
+                ] {
+                    let gap = self.measure(fault)?;
+                    eprintln!("{}, {name}, {load}: {gap:.2?}", self.name);
+                    report.add_time(self.name, &format!("{name}, {load}"), gap);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn measure(&self, fault: Fault) -> anyhow::Result<Duration> {
+        self.wait("redundancy", || (self.primary)().is_some())?;
+        // The load has to resume, and a checkpoint after the last promotion has to end.
+        std::thread::sleep(Duration::from_secs(3));
+        let primary = (self.primary)().context("the primary has changed by itself")?;
+        let (standby, since) = (self.cluster.another(&[&primary]), Instant::now());
+        match fault {
+            Fault::PowerCut => self.cluster.power_off(&primary)?,
+            Fault::LostStandby => self.cluster.power_off(standby)?,
+            Fault::Switchover => {
+                _ = self.cluster.sh(&primary, &(self.switchover)(&primary, standby))?
+            }
+            Fault::KilledPostmaster => {
+                self.cluster
+                    .sh(&primary, &format!("kill -KILL $(head -1 {}/postmaster.pid)", self.data))?;
+            }
+        }
+        let after = Instant::now() + Duration::from_secs(1);
+        self.wait("writes", || self.writers.count_since(after) > 20)?;
+        let gap = self.writers.longest_gap(since);
+        self.cluster.power_on_nodes()?;
+        Ok(gap)
+    }
+}

@@ -1,0 +1,125 @@
+//! `systole database` with real PostgreSQL servers. Needs postgresql-15 and resource-agents.
+
+mod adoption;
+mod failures;
+mod manual;
+
+use std::time::Instant;
+
+use tests_lab::Database;
+
+fn start(name: &str, nodes: usize, more: &str) -> Database {
+    Database::start(Database::lab(name, nodes), more).unwrap()
+}
+
+/// Cuts the power of a node, and keeps it out of the cluster when its fence switches it on again.
+fn lose(db: &Database, node: &str) {
+    db.must_sh(node, "touch /etc/corosync/hold");
+    db.power_off(node).unwrap();
+}
+
+fn bring_back(db: &Database, node: &str) {
+    db.power_on(node).unwrap();
+    db.until("the host is up", || db.run(node, "rm -f /etc/corosync/hold").is_ok());
+}
+
+fn problem(db: &Database, node: &str) -> String {
+    db.instance(node)["problem"].as_str().unwrap_or_default().to_owned()
+}
+
+#[track_caller]
+fn assert_no_failures(db: &Database, node: &str) {
+    let status = db.json(node, "status").unwrap();
+    assert_eq!(status["failures"].as_array().map(Vec::len), Some(0), "{status}\n{}", db.logs());
+}
+
+/// The old primary has a row that no standby has received.
+#[test]
+fn a_lost_primary_is_replaced_and_rewound() {
+    let db = start("db-failover", 3, "");
+    let old = db.wait_redundant();
+    let unreplicated = "pkill -STOP -f 'postgres: walsende[r]'
+        su postgres -c \"psql -c 'set synchronous_commit=local' -c 'insert into done values (-1)'\"";
+    db.must_sh(&old, unreplicated);
+    let since = Instant::now();
+    db.power_off(&old).unwrap();
+    let new = db.wait_redundant();
+    println!("no writes for {:?}", db.writers().longest_gap(since));
+    assert_ne!(new, old);
+    let log = db.agent_log(&old);
+    assert!(log.contains("Repair(Rewind") && !log.contains("Repair(Copy"), "{log}");
+    assert_eq!(db.must_sql(&old, "select count(*) from done where number = -1"), "0");
+    let saved = format!(
+        "cd {}/diverged/*; /usr/lib/postgresql/15/bin/pg_waldump $(ls | grep -v history) 2>&1 || :",
+        Database::HOME
+    );
+    assert!(db.must_sh(&old, &saved).contains("COMMIT"));
+    assert_no_failures(&db, &new);
+}
+
+#[test]
+fn creation_changes_nothing_if_a_node_is_not_ready() {
+    let db = Database::without_database(Database::lab("db-checks", 3)).unwrap();
+    db.must("node1", "stonith delete fence-node3");
+    db.must_sh("node2", &format!("mkdir -p {0}/data; touch {0}/data/precious", Database::HOME));
+    let _server = db.serve("node1", 5432).unwrap();
+    db.settle();
+    let configuration =
+        || db.must_sh("node1", "cibadmin --query | head -1 | grep -o ' epoch=\"[0-9]*\"'");
+    let before = configuration();
+    let refused =
+        db.must_fail("node1", "database create pg postgresql --address 10.77.0.100 --port 5432");
+    for part in [
+        "node1: port 5432 is in use",
+        "node2: /var/lib",
+        "is not empty",
+        "node3: it cannot be fenced",
+    ] {
+        assert!(refused.contains(part), "{part}: {refused}");
+    }
+    assert_eq!(configuration(), before);
+
+    let created = db.must(
+        "node1",
+        "database create pg postgresql --address 10.77.0.100 --nodes node1 --wait=100",
+    );
+    assert!(created.contains("port 5433"), "{created}");
+    assert_eq!(db.must_sql("node1", "show port"), "5433");
+    db.must_sh("node2", &format!("test \"$(ls {}/data)\" = precious", Database::HOME));
+}
+
+#[test]
+fn two_nodes_go_on_alone_and_then_refuse_to_fail_over() {
+    let db = start("db-two", 2, "");
+    let primary = db.wait_redundant();
+    let standby = db.another(&[&primary]).to_owned();
+    lose(&db, &standby);
+    db.wait_for_writes();
+    let status = db.must(&primary, "database status");
+    assert!(
+        status.contains("no node would take over") && status.contains("Durability degrade"),
+        "{status}"
+    );
+    bring_back(&db, &standby);
+    assert_eq!(db.wait_redundant(), primary);
+
+    db.must(&primary, &format!("node standby {standby} --wait=60"));
+    db.wait_for_writes();
+    lose(&db, &primary);
+    db.until("it is fenced", || {
+        db.ok(&standby, &format!("node unstandby {standby} --wait=10")).is_ok()
+    });
+    db.until("the needed node is named", || {
+        problem(&db, &standby).contains(&format!("only on {primary}"))
+    });
+    let promote = format!("database promote pg --node {standby}");
+    assert!(db.must_fail(&standby, &promote).contains("may be lost"));
+    assert!(db.status()["primary"].is_null());
+
+    db.must(&standby, &format!("{promote} --accept-data-loss"));
+    db.wait_for_writes();
+    assert_ne!(db.lost(&standby).unwrap(), [0; 0]);
+    bring_back(&db, &primary);
+    db.until("the former primary is a standby", || db.redundant_primary() == Some(standby.clone()));
+    assert!(db.agent_log(&primary).contains("is saved in"));
+}
