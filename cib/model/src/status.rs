@@ -467,6 +467,8 @@ pub struct NodeState {
     pub in_maintenance: bool,
     /// For remote nodes: whether it was fenced since the last connection.
     pub fenced: bool,
+    /// See [`crate::write::Update::JoinedWithoutQuorum`].
+    pub joined_without_quorum: bool,
     /// Transient attributes, if there is such a section.
     pub transient: Option<Blocks>,
     /// Transient utilization.
@@ -494,6 +496,7 @@ impl NodeState {
             expected: owned("expected"),
             in_maintenance: number("node_in_maintenance") > 0,
             fenced: number("node_fenced") > 0,
+            joined_without_quorum: number("joined_without_quorum") > 0,
             transient: transient.map(|t| Blocks::read(reader, t, "instance_attributes", "")),
             utilization: transient
                 .map(|t| Blocks::read(reader, t, "utilization", ""))

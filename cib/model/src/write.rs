@@ -77,6 +77,9 @@ pub enum Update {
     },
     /// The state of a node.
     Presence(NodeIdentity, Presence),
+    /// Whether the member with this id joined the partition after it had lost quorum. It is only kept up
+    /// to date while the partition has no quorum.
+    JoinedWithoutQuorum(String, bool),
     /// The state of the remote node with this name, which is also its id.
     Remote(String, RemotePresence),
     /// Whether the remote node with this name is in maintenance.
@@ -286,6 +289,12 @@ impl Update {
                 vec![Edit::Merge { section: "crm_config", xml }]
             }
             Update::Presence(node, presence) => presence_edits(node, *presence),
+            Update::JoinedWithoutQuorum(id, is_late) => {
+                let mut doc = Doc::new("node_state");
+                let value = if *is_late { "1" } else { "0" };
+                set(&mut doc, None, &[("id", id), ("joined_without_quorum", value)]);
+                vec![status(doc)]
+            }
             Update::Remote(name, presence) => remote_edits(name, *presence),
             Update::RemoteMaintenance(name, on) => {
                 let mut doc = remote_state(name);

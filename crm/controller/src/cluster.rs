@@ -17,6 +17,8 @@ pub(crate) struct Cluster {
     pub(crate) options: Options,
     pub(crate) view: View,
     pub(crate) was_quorate: bool,
+    /// The members that have been with this node ever since it last had quorum.
+    pub(crate) since_quorum: Vec<NodeId>,
     /// The greetings received in this view.
     pub(crate) hellos: BTreeMap<NodeId, Hello>,
     /// Members whose history is in the CIB in this view. Each member writes its own, because only
@@ -82,6 +84,7 @@ impl Cluster {
             options: Options::default(),
             view: View::default(),
             was_quorate: false,
+            since_quorum: Vec::new(),
             hellos: BTreeMap::new(),
             published: BTreeSet::new(),
             synced: None,
@@ -331,9 +334,18 @@ impl Cluster {
         self.published.clear();
         self.detained.clear();
         self.synced = None;
-        self.was_quorate = old.quorate;
-        self.view = view;
+        self.since_quorum.retain(|node| view.transitional_members.contains(node));
+        self.set_view(view);
         Difference { lost, newcomers, returned }
+    }
+
+    /// Replaces the view. Unless called by [`Self::enter`], only its quorum has changed.
+    pub(crate) fn set_view(&mut self, view: View) {
+        if view.quorate {
+            self.since_quorum.clone_from(&view.members);
+        }
+        self.was_quorate = self.view.quorate;
+        self.view = view;
     }
 
     /// The members that have not greeted in this view.

@@ -406,6 +406,11 @@ impl Dc {
         };
         let down = setup.nodes.keys().filter(down);
         states.extend(down.map(|id| cib::Update::ExpectedDown(id.to_string())));
+        if !cluster.view.quorate {
+            states.extend(cluster.view.members.iter().map(|id| {
+                cib::Update::JoinedWithoutQuorum(id.to_string(), !cluster.since_quorum.contains(id))
+            }));
+        }
         let (dc, reason) = (cluster.local_name().to_owned(), self.blocked.clone());
         states.push(cib::Update::Blocked { dc, reason });
         self.effects.push_back(Effect::Cib(states));

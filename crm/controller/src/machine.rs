@@ -301,8 +301,7 @@ impl Controller {
     fn view_changed(&mut self, now: Instant, view: View) {
         let cluster = &mut self.cluster;
         if view.id == cluster.view.id && view.members == cluster.view.members {
-            cluster.was_quorate = cluster.view.quorate;
-            cluster.view = view;
+            cluster.set_view(view);
             self.watch_quorum(now);
             if matches!(self.role, Role::Dc(_)) {
                 self.tell_dc(now, dc::Input::QuorumChanged);

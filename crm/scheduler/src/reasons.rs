@@ -41,6 +41,8 @@ pub enum Reason {
     ShutdownLock,
     /// It requires unfencing, and that has failed for the node.
     UnfencingFailed,
+    /// The node joined a frozen partition after the loss of quorum.
+    JoinedWithoutQuorum,
     /// Clients could not reach it there, or a resource that it moves with; this says which and why.
     Unreachable(Str),
     /// The colocation with this id.

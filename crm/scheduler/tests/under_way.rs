@@ -512,6 +512,22 @@ fn a_frozen_partition_does_not_start_a_resource_whose_probe_has_failed() {
     assert!(!starts("unknown db a\nhistory db a monitor 0 rc=1 target=7 id=db_last_failure_0"));
 }
 
+/// The partition with quorum may consider that node down, and would not fence it.
+#[test]
+fn a_frozen_partition_moves_nothing_to_a_node_that_joined_it_later() {
+    let moves = |quorum: &str, state: &str| {
+        let plan = running(&format!(
+            "node a\nnode b {state}\n{quorum}\noption no-quorum-policy=freeze\nprimitive db\n\
+             location home db b 100\nrunning db a"
+        ));
+        let has = |action: &str| plan.iter().any(|(key, _)| key == action);
+        assert_eq!(has("db_stop_0 a"), has("db_start_0 b"), "{plan:?}");
+        has("db_start_0 b")
+    };
+    assert!(moves("no-quorum", "online") && moves("", "late"));
+    assert!(!moves("no-quorum", "late"));
+}
+
 #[test]
 fn a_stop_waits_for_the_pending_stop_of_a_dependent_that_was_refreshed() {
     let plan = running(

@@ -1,7 +1,8 @@
 //! Scores from location constraints, node health, stickiness, failures and shutdown locks.
 
 use cib_model::{
-    INFINITY, Role, Str, add_scores, is_true, parse_score_with, scan_int, seconds_of_ms,
+    INFINITY, NoQuorumPolicy, Role, Str, add_scores, is_true, parse_score_with, scan_int,
+    seconds_of_ms,
 };
 use smallvec::smallvec;
 
@@ -67,6 +68,14 @@ impl Constrained {
         for node in self.node_order.clone() {
             if self[node].has_failures {
                 top.iter().for_each(|rsc| self.check_threshold(*rsc, node));
+            }
+        }
+        if !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze {
+            let model = self.model.clone();
+            for state in model.node_states.iter().filter(|state| state.joined_without_quorum) {
+                if let Some(node) = state.name.as_deref().and_then(|name| self.find_node(name)) {
+                    top.iter().for_each(|rsc| self.ban_from_late_joiner(*rsc, node));
+                }
             }
         }
         top.into_iter().for_each(|rsc| self.exclusive_discovery(rsc));
@@ -147,6 +156,18 @@ impl Constrained {
         if self.config.symmetric || r.allowed.get(node).is_some() {
             let stickiness = r.stickiness;
             self.resource_location(rsc, Some(node), stickiness, Reason::Stickiness);
+        }
+    }
+
+    /// The partition with quorum may consider this node safely down. It would then recover a resource
+    /// that has moved there without fencing the node.
+    fn ban_from_late_joiner(&mut self, rsc: RscIx, node: NodeIx) {
+        for child in self[rsc].children.clone() {
+            self.ban_from_late_joiner(child, node);
+        }
+        let r = &self[rsc];
+        if r.children.is_empty() && !r.active.is_empty() && !r.active.contains(&node) {
+            self.resource_location(rsc, Some(node), -INFINITY, Reason::JoinedWithoutQuorum);
         }
     }
 

@@ -221,6 +221,7 @@ fn set_state(model: &mut Model, node: &Str, [in_ccm, crmd, join, expected]: [&st
             expected: None,
             in_maintenance: false,
             fenced: false,
+            joined_without_quorum: false,
             transient: None,
             utilization: none(),
             history: None,

@@ -229,6 +229,9 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
             let lock = plan[rsc].lock_node.map_or("a node", |n| &*plan[n].name).to_owned();
             (format!("locked to {lock}, which was shut down cleanly (shutdown-lock)"), None)
         }
+        Reason::JoinedWithoutQuorum => {
+            (format!("{name} joined after quorum was lost (no-quorum-policy=freeze)"), None)
+        }
         Reason::UnfencingFailed => (
             format!("{name} could not be unfenced; 'systole stonith history' has the reason"),
             None,

@@ -280,6 +280,11 @@ impl<'a> Small<'a> {
                 _ => ("true", "online", "member", "member"),
             };
             let membership = match (remote, membership) {
+                (false, _) if *state == "late" => {
+                    "in_ccm=\"true\" crmd=\"online\" join=\"member\" \
+                     expected=\"member\" joined_without_quorum=\"1\""
+                        .to_owned()
+                }
                 (true, _) => "remote_node=\"true\" in_ccm=\"true\"".to_owned(),
                 (false, (ccm, crmd, join, expected)) => format!(
                     "in_ccm=\"{ccm}\" crmd=\"{crmd}\" join=\"{join}\" expected=\"{expected}\""
