@@ -49,7 +49,8 @@ fn inject(db: &Database, fault: Fault, node: &str, random: &mut Random) -> anyho
         Fault::Isolation => {
             db.isolate(node);
             db.until("a node is fenced", || !db.fenced(since).is_empty());
-            db.join_all();
+            // The filter is gone if this node was the one that was fenced.
+            _ = db.sh(node, "nft delete table inet lab");
         }
         Fault::Pause => {
             db.freeze(node)?;

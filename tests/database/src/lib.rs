@@ -1,6 +1,6 @@
 //! A deterministic simulator for `database-replication`.
 //!
-//! The real members run against models of PostgreSQL (`server.rs`) and of the cluster (`manager.rs`). `tests/sim` checks
+//! The real members run against models of PostgreSQL (`server.rs`) and of the cluster (`world/manager.rs`). `tests/sim` checks
 //! the guarantees that the model of the cluster assumes. A run is determined by its seed.
 
 #![forbid(unsafe_code)]
@@ -8,7 +8,6 @@
 mod check;
 mod faults;
 mod host;
-mod manager;
 mod server;
 mod world;
 

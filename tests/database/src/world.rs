@@ -1,5 +1,6 @@
 //! The simulated nodes in time: the members' steps, their actions, and the record.
 
+mod manager;
 mod servers;
 
 use std::time::Duration;
@@ -10,9 +11,9 @@ use database_replication::{
 use database_replication::{Role, Shared, State};
 use membership_base::Rng;
 
+use self::manager::Promoted;
 use crate::check::Acknowledged;
 use crate::host::Host;
-use crate::manager::Promoted;
 use crate::server::{Phase, Process};
 
 const TICK: Duration = Duration::from_millis(50);
@@ -30,7 +31,7 @@ pub enum Mutant {
     TimelineNotReserved,
     /// A checkpoint does not make a server wait for standbys.
     NoBarrier,
-    /// Standbys stay with their primary for as long as they reach it, even after a fence has lied.
+    /// Standbys count as detached while they still stream from a primary that survived its fence.
     StandbysStayAttached,
     /// Standbys count as settled before they have applied their log.
     EarlyPosition,
@@ -278,6 +279,12 @@ impl World {
             &mut local.server
         {
             *is_settled |= self.mutant == Some(Mutant::EarlyPosition) && !*is_streaming;
+            if self.mutant == Some(Mutant::StandbysStayAttached) && local.upstream.is_none() {
+                let host = &self.hosts[at];
+                let applied = host.process.as_ref().map(|process| process.applied);
+                *is_settled = applied == host.disk.as_ref().map(|disk| disk.log.len());
+                *is_streaming = false;
+            }
         }
         let host = &mut self.hosts[at];
         let Some(instance) = &mut host.instance else { return };

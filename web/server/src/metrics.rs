@@ -473,6 +473,9 @@ mod tests {
             problems: Vec::new(),
             verified_s: None,
         };
+        let attributes = "<instance_attributes id=\"status-2\">";
+        let problem = "<nvpair id=\"p\" name=\"#problem-db\" value=\"it is not streaming\"/>";
+        let cib = recorded::text().replace(attributes, &format!("{attributes}{problem}"));
         let all = Collected {
             info: Info {
                 name: "node1".to_owned(),
@@ -481,7 +484,7 @@ mod tests {
                 nodes: (1..=3).map(|id| (node(id), format!("node{id}"), id < 3)).collect(),
                 ..Info::default()
             },
-            cib: Arc::new(recorded::cib()),
+            cib: Arc::new(cib_xml::Doc::parse(&cib).unwrap()),
             ring,
             readiness: vec![readiness(1, Ready::Yes), readiness(2, Ready::No)],
             absences: Vec::new(),
@@ -516,6 +519,7 @@ mod tests {
             "ha_cluster_sbd_devices{device=\"/dev/vdc\",status=\"healthy\"} 1.0",
             "ha_cluster_sbd_devices{device=\"/dev/vdd\",status=\"unhealthy\"} 1.0",
             "ha_cluster_sbd_timeouts{device=\"/dev/vdc\",type=\"msgwait\"} 10.0",
+            "systole_resource_problem{node=\"node2\",resource=\"db\"} 1.0",
             "systole_queue_length{queue=\"requests\"} 7.0",
             "systole_planning_seconds_sum 60.013",
             "systole_planning_seconds_bucket{le=\"0.01\"} 2",

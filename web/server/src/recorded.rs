@@ -5,6 +5,11 @@ use cib_xml::Doc;
 
 /// The recorded CIB.
 pub(crate) fn cib() -> Doc {
+    Doc::parse(&text()).expect("it is well-formed")
+}
+
+/// The recorded CIB as XML.
+pub(crate) fn text() -> String {
     let primitive = |id: &str| {
         format!(
             "<primitive id=\"{id}\" class=\"ocf\" provider=\"test\" type=\"{id}\"><operations><op \
@@ -58,7 +63,7 @@ pub(crate) fn cib() -> Doc {
     };
     let nodes: String =
         (1..=3).map(|id| format!("<node id=\"{id}\" uname=\"node{id}\"/>")).collect();
-    let text = format!(
+    format!(
         "<cib crm_feature_set=\"3.19.0\" validate-with=\"pacemaker-3.9\" admin_epoch=\"0\" epoch=\"12\" \
          num_updates=\"34\" have-quorum=\"1\" dc-uuid=\"1\" \
          cib-last-written=\"Fri Oct 18 11:48:22 2019\"><configuration><crm_config>\
@@ -70,6 +75,5 @@ pub(crate) fn cib() -> Doc {
          </cib>",
         state(1, first.concat()),
         state(2, second.concat()),
-    );
-    Doc::parse(&text).expect("it is well-formed")
+    )
 }

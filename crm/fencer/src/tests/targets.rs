@@ -77,7 +77,12 @@ fn different_targets_and_aliases_are_accepted() {
 #[test]
 fn levels_and_host_checks_also_say_which_nodes_a_device_is_for() {
     let levels = "<fencing-level id='l' target-pattern='^[ab]$' index='1' devices='d0'/>";
-    assert_eq!(shared(&["ipmilan ip=x"], levels), ["nodes a and b have the same BMC x"]);
+    let elsewhere = "<fencing-level id='m' target='c' index='1' devices='other'/>";
+    assert_eq!(
+        shared(&["ipmilan ip=x"], &format!("{levels}{elsewhere}")),
+        ["nodes a and b have the same BMC x"]
+    );
+    assert_eq!(shared(&["ipmilan ip=x"], levels).len(), 2, "c has no level, so it uses any device");
     assert_eq!(shared(&["ipmilan ip=x for=a"], levels), [""; 0], "its host list excludes b");
     assert_eq!(shared(&["ipmilan ip=x pcmk_host_check=none"], "").len(), 2);
     assert_eq!(

@@ -61,7 +61,6 @@ fn an_isolated_primary_is_fenced_and_its_waiting_clients_are_reset() {
     let since = Instant::now();
     db.isolate(&old);
     db.until("it is fenced", || db.fenced(since).contains(&old));
-    db.join_all();
     db.until("the client is reset", || db.run(CLIENT, "test -e /run/ended").is_ok());
     assert_ne!(db.wait_redundant(), old);
 }

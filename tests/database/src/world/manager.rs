@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use database_replication::{Health, Member, Role};
 
+use super::World;
 use crate::host::Instance;
-use crate::world::World;
 
 /// The timeout of a promotion.
 const PROMOTE_TIME: Duration = Duration::from_secs(60);
