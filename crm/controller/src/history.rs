@@ -121,6 +121,9 @@ impl History {
         // A cancelled operation says nothing about the resource.
         if report.outcome.status != Status::Cancelled {
             entry.shutdown_lock = lock(report).or(entry.shutdown_lock.map(|_| RELEASED));
+            let stays_promoted = operation.is_reload()
+                && succeeded(report)
+                && is_promoted(&operation.resource, entry);
             let prefix = format!("{}_monitor_", operation.resource);
             let monitors_ended = match operation.action.as_str() {
                 // A monitor that failed before would count again once the resource is started.
@@ -143,7 +146,12 @@ impl History {
                 ids.push(last_failure_id(&operation.resource));
             }
             ended &= !ids.contains(&pending);
-            let record = finished(report, traits);
+            let mut record = finished(report, traits);
+            // As a start, it would make the instance look unpromoted until its next monitor has run. A
+            // plan made in that time could promote another instance without demoting this one.
+            if stays_promoted {
+                "promote".clone_into(&mut record.operation);
+            }
             let news: BTreeMap<_, _> = ids.into_iter().map(|id| (id, record.clone())).collect();
             entry.operations.extend(news.clone());
             let news = ResourceRecord { operations: news, ..entry.clone() };
@@ -281,6 +289,19 @@ impl History {
     pub(crate) fn into_update(self, node: NodeIdentity) -> Update {
         Update::History(node, self.records)
     }
+}
+
+/// Whether the last operation or a recurring monitor shows that the resource is promoted.
+fn is_promoted(resource: &str, entry: &ResourceRecord) -> bool {
+    let failure = last_failure_id(resource);
+    entry.operations.iter().filter(|(id, _)| **id != failure).any(|(_, op)| {
+        let code = op.result.as_ref().filter(|result| result.status == 0).map(|result| result.code);
+        matches!(
+            (op.operation.as_str(), code),
+            ("promote", Some(code::OK))
+                | ("monitor", Some(code::PROMOTED | code::DEGRADED_PROMOTED))
+        )
+    })
 }
 
 /// Since when the resource is locked to this node, if the operation has to do with that. It is
@@ -460,5 +481,60 @@ impl Tag {
 impl std::fmt::Display for Tag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}:{}:{}", self.action, self.transition, self.target_rc, self.uuid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crm_executor::Outcome;
+
+    use super::*;
+
+    /// The name under which the last of these operations is recorded. Each is an action, its interval and its
+    /// exit code.
+    fn recorded(operations: &[(&str, u64, i32)]) -> String {
+        let node = NodeIdentity { id: "1".to_owned(), name: "a".to_owned() };
+        let mut history = History::default();
+        for (call, (action, interval_ms, code)) in (1..).zip(operations) {
+            let target_rc = if *interval_ms > 0 { *code } else { code::OK };
+            let operation = Operation {
+                resource: "db".to_owned(),
+                action: (*action).to_owned(),
+                interval_ms: *interval_ms,
+                timeout_ms: 1000,
+                start_delay_ms: 0,
+                agent: Agent { class: "ocf".to_owned(), provider: None, name: "db".to_owned() },
+                params: Vec::new(),
+                tag: Tag { action: call, transition: 1, target_rc, uuid: "dc".to_owned() }
+                    .to_string(),
+            };
+            let report = WireReport {
+                node: node.name.clone(),
+                operation,
+                call,
+                outcome: Outcome::done(*code),
+                started_s: 0,
+                ran_ms: 0,
+                queued_ms: 0,
+            };
+            history.record(&node, &report, None);
+        }
+        history.records["db"].operations["db_last_0"].operation.clone()
+    }
+
+    #[test]
+    fn a_reload_keeps_the_promoted_role() {
+        let [start, promote, demote, reload] =
+            ["start", "promote", "demote", "reload-agent"].map(|action| (action, 0, code::OK));
+        assert_eq!(recorded(&[start, promote, reload]), "promote");
+        assert_eq!(recorded(&[start, promote, reload, reload]), "promote");
+        assert_eq!(recorded(&[("monitor", 0, code::PROMOTED), reload]), "promote");
+        assert_eq!(recorded(&[start, ("monitor", 1000, code::PROMOTED), reload]), "promote");
+        assert_eq!(recorded(&[start, reload]), "start");
+        assert_eq!(
+            recorded(&[promote, ("monitor", 1000, code::PROMOTED), demote, reload]),
+            "start"
+        );
+        assert_eq!(recorded(&[promote, ("reload-agent", 0, code::ERROR)]), "start");
     }
 }
