@@ -16,6 +16,7 @@ use crm_attributes::Update;
 use database_replication::{Record, Report, Reports, election, names};
 
 use crate::edit::{pairs_of, refusal, unknown};
+use crate::status::view_of;
 use crate::{Cluster, resource};
 
 pub use create::{Created, New, create, delete, wait_until_ready};
@@ -88,11 +89,21 @@ impl Snapshot {
         self.reports.get(node).ok_or_else(|| {
             let running = Vec::from_iter(self.reports.keys().cloned()).join(", ");
             let running = if running.is_empty() { "no node" } else { &running };
+            let why =
+                self.absence(node).map(|state| format!(", which is {state}")).unwrap_or_default();
             refusal(
                 exit::NOSUCH,
-                format!("{} has no instance on {node}; it runs on {running}", self.id),
+                format!("{} has no instance on {node}{why}; it runs on {running}", self.id),
             )
         })
+    }
+
+    /// The state of a node, if it explains why no instance runs there.
+    fn absence(&self, node: &str) -> Option<&'static str> {
+        let view = view_of(self.cib.clone());
+        let node = view.nodes.iter().find(|known| *known.name == *node)?;
+        let states = [(!node.online, "offline"), (node.standby, "in standby")];
+        states.into_iter().find(|(holds, _)| *holds).map(|(_, state)| state)
     }
 
     /// All reported problems, for a message.

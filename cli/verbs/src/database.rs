@@ -217,11 +217,12 @@ fn create(session: &mut Session, args: Create) -> anyhow::Result<()> {
     created.warnings.iter().for_each(|text| session.warn(text));
     let New { id, address, .. } = &new;
     let (version, nodes, port) = (created.version, created.nodes.join(", "), created.port);
-    tell!(
-        json,
-        "Setting up PostgreSQL {version} on {nodes}, with {} as the primary",
-        created.primary
-    );
+    // Among adopted data, the members choose the most advanced.
+    let how = match &new.adopt {
+        Some(data_dir) => format!("the data in {data_dir}"),
+        None => format!("{} as the primary", created.primary),
+    };
+    tell!(json, "Setting up PostgreSQL {version} on {nodes}, with {how}");
     let text = waiting.wait(session, id, &format!("{id} is ready at {address}, port {port}"))?;
     print_done(json, "created", &[id], &text);
     Ok(())

@@ -24,6 +24,8 @@ pub struct Survey {
     pub is_standby: bool,
     /// Whether this agent has managed it before.
     pub is_managed: bool,
+    /// The parameters of that time that an adoption keeps.
+    pub parameters: Vec<(String, String)>,
     /// The size of that database.
     pub data_bytes: u64,
     /// The free space for the data directory.

@@ -122,7 +122,6 @@ pub fn create(
         .iter()
         .flat_map(|former| &former.params)
         .for_each(|(name, value)| default(&mut params, name, value));
-    let mut created = check_nodes(cluster, &cib, new, &mut params)?;
     if !new.hba.is_empty() || new.adopt.is_none() {
         default(
             &mut params,
@@ -130,6 +129,7 @@ pub fn create(
             if new.hba.is_empty() { HBA.to_owned() } else { hba(&new.hba)? },
         );
     }
+    let mut created = check_nodes(cluster, &cib, new, &mut params)?;
     let plan = |cib: &Doc, password: &str| {
         let mut params = params.clone();
         default(&mut params, "password", password);
@@ -242,6 +242,10 @@ fn check_nodes(
         // Nodes without data would otherwise use their newest version, and the default port.
         source.running_port.into_iter().for_each(|port| default(params, "port", port));
         source.running_port.into_iter().for_each(|port| default(&mut asked, "port", port));
+        for (name, value) in &source.parameters {
+            default(params, name, value);
+            default(&mut asked, name, value);
+        }
         default(&mut asked, "version", source.version);
         surveys = check::survey(cluster, &new.id, &online, &asked)?;
     }

@@ -127,7 +127,10 @@ fn instance(snapshot: &Snapshot, node: String) -> Instance {
         synchronous: snapshot.record.as_ref().is_some_and(counts),
         pending_restart: details.pending_restart,
         copy_progress: details.progress,
-        problem: report.and_then(|report| report.problem.clone()),
+        problem: match report {
+            Some(report) => report.problem.clone(),
+            None => snapshot.absence(&node).map(|state| format!("the node is {state}")),
+        },
         node,
     }
 }

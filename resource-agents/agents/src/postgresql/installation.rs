@@ -119,8 +119,8 @@ pub(super) fn reason(messages: &str) -> Option<String> {
     let after = |marks: &[&str], line: &str| {
         marks.iter().find_map(|mark| Some(line.split_once(mark)?.1.trim().to_owned()))
     };
-    let is_noise =
-        |line: &&str| line.contains("the database system is") || line.contains("contains errors");
+    const NOISE: [&str; 4] = ["the database system is", "contains errors", "HINT:", "DETAIL:"];
+    let is_noise = |line: &&str| NOISE.iter().any(|text| line.contains(text));
     let mut lines =
         messages.lines().rev().filter(|line| !line.trim().is_empty() && !is_noise(line));
     let severe = lines.clone().find_map(|line| after(&["PANIC:", "error:", "FATAL:"], line));
@@ -140,6 +140,8 @@ mod tests {
         assert_eq!(reason(config).unwrap(), "unrecognized configuration parameter \"x\"");
         let start = "FATAL:  could not map memory\nLOG:  database system is shut down\n";
         assert_eq!(reason(start).unwrap(), "could not map memory");
+        let unit = "12:00 LOG:  invalid value for \"work_mem\"\n12:00 HINT:  Valid units are kB\n";
+        assert_eq!(reason(unit).unwrap(), "invalid value for \"work_mem\"");
         assert_eq!(reason("\n"), None);
     }
 }

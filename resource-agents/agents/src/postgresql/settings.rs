@@ -16,6 +16,9 @@ pub(super) const ROLE: &str = "systole_replication";
 /// Begins the names of the agent's replication slots.
 pub(super) const SLOT_PREFIX: &str = "systole_node_";
 
+/// Has the parameters for a later adoption; see [`kept_parameters`].
+const KEPT_FILE: &str = "parameters.json";
+
 /// The name of a node's replication slot, and of its connection.
 pub(super) fn slot(node: &str) -> String {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
@@ -104,7 +107,17 @@ pub(super) fn write_own(config: &Config, installation: &Installation) -> anyhow:
     checked.map_err(|error| {
         anyhow!("{}", error.to_string().split(" in file ").next().unwrap_or_default())
     })?;
+    let port = config.port.to_string();
+    let kept = [("hba", &config.hba.join("; ")), ("port", &port), ("settings", &config.settings)];
+    write_file(&home.join(KEPT_FILE), &serde_json::to_string(&kept)?)?;
     write_file(&home.join("settings.conf"), &text)
+}
+
+/// The parameters that the data was last used with, and that its clients depend on.
+pub(super) fn kept_parameters(config: &Config) -> Vec<(String, String)> {
+    let text = fs::read_to_string(config.place.home.join(KEPT_FILE)).unwrap_or_default();
+    let all: Vec<(String, String)> = serde_json::from_str(&text).unwrap_or_default();
+    all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
 /// Writes the server's files, and returns whether any has changed.

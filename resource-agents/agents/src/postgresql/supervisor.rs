@@ -214,6 +214,7 @@ impl Supervisor {
                 PAUSES[1]
             });
         }
+        setup::withdraw(&self.config);
         self.journal.note("the instance has stopped");
     }
 
@@ -416,6 +417,8 @@ impl Supervisor {
         let mut pending_restart =
             postmaster.map(|server| server.raised.clone()).unwrap_or_default();
         pending_restart.extend(self.checked.pending_restart.iter().cloned());
+        pending_restart.sort();
+        pending_restart.dedup();
         let progress = self.job.as_ref().filter(|_| report.state == State::Copying);
         // Tools take the settings as applied, so the server must have had time to look at them.
         let is_checked = postmaster.is_none()

@@ -11,6 +11,7 @@ use super::config::Config;
 use super::directory::{Marker, STANDBY_SIGNAL, is_empty, space, system};
 use super::installation::Installation;
 use super::processes::{lock_line, of_server};
+use super::settings::kept_parameters;
 use crate::ocf::Context;
 
 /// How many ports are tried.
@@ -31,6 +32,7 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
     let reserved = reserved_ports(data);
     let is_free =
         |port: &u16| running_port == Some(*port) || (is_unused(*port) && !reserved.contains(port));
+    let is_managed = Marker::is_managed(&config.place);
     Ok(Survey {
         error: None,
         version: Installation::find(config)?.version,
@@ -40,7 +42,8 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
         is_empty: is_empty(data),
         system: system(data),
         is_standby: data.join(STANDBY_SIGNAL).exists(),
-        is_managed: Marker::is_managed(&config.place),
+        is_managed,
+        parameters: if is_managed { kept_parameters(config) } else { Vec::new() },
         data_bytes: size(&data.join("base")),
         free_bytes: space(data).map_or(0, |(free, _)| free),
     })

@@ -73,9 +73,11 @@ pub(super) struct Checked {
 }
 
 pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checked, Error> {
-    // This session has its own `synchronous_commit`, so the files have to be asked.
+    // This session has its own `synchronous_commit`, so the files have to be asked. `pending_restart` stays set
+    // for a setting that was added to the files and removed again.
     let rows = sql.query(
-        "select name, 'pending' from pg_settings where pending_restart;
+        "select name, 'pending' from pg_settings where pending_restart
+         and (source = 'configuration file' or lower(name) in (select lower(name) from pg_file_settings));
          select 'wal_level', current_setting('wal_level');
          select name, lower(setting) from pg_file_settings
          where name in ('synchronous_commit', 'fsync') and applied;

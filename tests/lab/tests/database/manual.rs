@@ -85,6 +85,12 @@ fn follow_the_page(name: &str, parameter: &str, version: &str) {
         "cibadmin --query --scope configuration; attrd_updater --query --all --name master-pg || :",
     );
     assert!(!left.contains("postgresql") && !left.contains("systole-database"), "{left}");
+    db.must_sh("node1", "test ! -e ~postgres/.postgresqlrc");
+
+    // The writers depend on the line for pg_hba.conf.
+    let again = format!("{parameter} --adopt {}/data --wait", Database::HOME);
+    db.must_sh("node1", &block("Create", 0).replace("--wait", &again));
+    db.wait_redundant();
 }
 
 fn change_settings(db: &Database) {
@@ -96,6 +102,13 @@ fn change_settings(db: &Database) {
     };
     db.must_sh("node1", &block("Change settings", 0));
     everywhere("max_connections", "400");
+    // The switchover follows a reload, and must still wait for the demotion.
+    let rewinds =
+        || db.nodes().iter().map(|n| db.agent_log(n).matches("Rewind").count()).sum::<usize>();
+    let before = rewinds();
+    db.must_sh("node1", "systole database set pg max_connections=410");
+    everywhere("max_connections", "410");
+    assert_eq!(rewinds(), before);
     everywhere("work_mem", "16MB");
     db.must_sh("node1", "systole database set pg max_connections=50");
     everywhere("max_connections", "50");
@@ -105,6 +118,9 @@ fn change_settings(db: &Database) {
     let refused =
         db.run("node1", "systole database set pg shared_preload_libraries=missing").unwrap_err();
     assert!(refused.to_string().contains("former settings are restored"), "{refused}");
+    db.wait_redundant();
+    let reloaded = db.must_sh("node1", "systole database set pg work_mem=12MB");
+    assert!(!reloaded.contains("Restarting"), "{reloaded}");
     assert_eq!(db.wait_redundant(), primary);
 }
 

@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown};
 use std::os::unix::net::UnixListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use nix::sys::stat::{Mode, umask};
@@ -59,14 +59,26 @@ fn create_for_user(config: &Config, directory: &Path, mode: u32) -> anyhow::Resu
     create().with_context(|| format!("cannot create {}", directory.display()))
 }
 
+/// The path of `.postgresqlrc`, and the header that marks it as this database's.
+fn rc_file(config: &Config) -> (PathBuf, String) {
+    (config.place.user.dir.join(".postgresqlrc"), format!("{RC_COMMENT}# {}\n", config.place.id))
+}
+
+/// Lets `psql` find Debian's own instance again.
+pub(super) fn withdraw(config: &Config) {
+    let (rc, header) = rc_file(config);
+    if fs::read_to_string(&rc).is_ok_and(|text| text.starts_with(&header)) {
+        let _ = fs::remove_file(rc);
+    }
+}
+
 /// Makes Debian's tools cooperate: `psql` finds this server, and an adopted instance is not started at boot.
 pub(super) fn integrate(config: &Config, version: u32, journal: &Journal) {
-    let rc = config.place.user.dir.join(".postgresqlrc");
+    let (rc, header) = rc_file(config);
     // The wrapper only uses the version to choose the client.
     let installed = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let installed = installed.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let client = installed.max_by_key(|found| (*found == version, *found));
-    let header = format!("{RC_COMMENT}# {}\n", config.place.id);
     let is_ours = fs::read_to_string(&rc).map_or(!rc.exists(), |text| text.starts_with(&header));
     let mut results = Vec::new();
     if let Some(client) = client.filter(|_| is_ours) {
