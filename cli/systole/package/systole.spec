@@ -43,7 +43,7 @@ rm -rf etc/needrestart usr/share/doc usr/share/lintian
 # may be installed for their certificates.
 rm usr/sbin/corosync-qdevice-tool usr/bin/corosync-qnetd-tool
 rm usr/share/man/man8/corosync-qdevice-tool.8.gz usr/share/man/man8/corosync-qnetd-tool.8.gz
-# The package dlm has this one, which cannot be put aside here: OPERATIONS.md says what to do.
+# The package dlm has this one, which cannot be put aside here: manual/src/dlm.md says what to do.
 rm usr/sbin/dlm_stonith usr/share/man/man8/dlm_stonith.8.gz
 find . ! -type d -printf '/%%P\n' | sed 's|^/etc/|%%config(noreplace) &|' >%{_builddir}/files
 

@@ -25,8 +25,7 @@ fn book() -> Vec<PathBuf> {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let others = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "OPERATIONS.md"];
-    let others = others.map(|name| root().join(name));
+    let others = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name));
     others.into_iter().chain(book()).collect()
 }
 
