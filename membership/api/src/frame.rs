@@ -1,34 +1,31 @@
-//! Frames: a length and a kind of 4 bytes each, little endian, and the contents, followed by zeros up to
-//! a multiple of 8 bytes. So the contents of each begin at such a multiple, as programs expect of their
-//! messages.
+//! Frame format: length and kind (4 bytes each, little endian), then the payload, zero-padded to a multiple
+//! of 8 bytes. Payloads are therefore 8-byte aligned, as clients expect.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The length of what comes before the contents.
+/// Header length in bytes.
 pub const HEAD: usize = 8;
-/// The largest frame that is not a message or a batch of them.
+/// Maximum size of a frame other than a message or batch.
 pub const OTHERS_MAX: usize = 16 << 20;
 
-/// What a frame contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Kind {
-    /// A greeting, request, response or event.
+    /// A hello, request, response or event.
     Words = 1,
-    /// A message for a process group, of any content.
+    /// An opaque process group message.
     Message = 2,
-    /// Frames with messages of one process: a [`Batch`], and what is in them.
+    /// A [`Batch`] header followed by message frames from one process.
     Batch = 3,
 }
 
-/// The size of contents together with the zeros after them. Lengths come from others, and are checked
-/// after this.
+/// Payload size including padding. `length` is untrusted and is only validated afterwards.
 pub const fn padded(length: usize) -> usize {
     length.saturating_add(7) & !7
 }
 
-/// The beginning of a frame.
+/// Encodes a frame header.
 pub fn head(kind: Kind, length: usize) -> [u8; HEAD] {
     let length = u32::try_from(length).expect("frames are limited far below 4 GiB");
     let mut head = [0; HEAD];
@@ -37,7 +34,7 @@ pub fn head(kind: Kind, length: usize) -> [u8; HEAD] {
     head
 }
 
-/// The kind and the length of a frame; `None` if there is no such kind.
+/// Decodes a frame header into kind and length; `None` if the kind is unknown.
 pub fn read_head(head: [u8; HEAD]) -> Option<(Kind, usize)> {
     let [a, b, c, d, e, f, g, h] = head;
     let length = usize::try_from(u32::from_le_bytes([a, b, c, d])).ok()?;
@@ -46,19 +43,19 @@ pub fn read_head(head: [u8; HEAD]) -> Option<(Kind, usize)> {
     Some((kind, length))
 }
 
-/// How many bytes the frame takes that begins with these, as soon as they tell.
+/// Total size of the frame, once `start` is long enough to determine it.
 pub fn size(start: &[u8]) -> Option<usize> {
     let length = usize::try_from(u32::from_le_bytes(*start.first_chunk()?)).ok()?;
     Some(padded(length).saturating_add(HEAD))
 }
 
-/// A frame at the beginning of some bytes: its kind, its contents, and how many bytes it takes.
+/// A parsed frame: kind, payload and total size.
 pub type First<'a> = (Kind, &'a [u8], usize);
 
-/// The first frame in `bytes`. `Ok(None)` if it is not complete.
+/// Parses the first frame in `bytes`. Returns `Ok(None)` if it is incomplete.
 ///
 /// # Errors
-/// How many bytes it announces, if these are more than `limit` or it has no kind.
+/// Returns the declared length if it exceeds `limit` or the kind is unknown.
 pub fn first(bytes: &[u8], limit: usize) -> Result<Option<First<'_>>, usize> {
     let Some(head) = bytes.first_chunk::<HEAD>() else { return Ok(None) };
     let (kind, length) = read_head(*head).ok_or(0usize)?;
@@ -69,7 +66,7 @@ pub fn first(bytes: &[u8], limit: usize) -> Result<Option<First<'_>>, usize> {
     Ok((bytes.len() >= whole).then(|| (kind, &bytes[HEAD..HEAD + length], whole)))
 }
 
-/// A frame with words.
+/// Serializes `value` into a control frame.
 pub fn words<T: Serialize>(value: &T) -> Vec<u8> {
     let bytes = postcard::to_extend(value, vec![0; HEAD]);
     let mut bytes = bytes.expect("nothing in it cannot be encoded");
@@ -79,27 +76,24 @@ pub fn words<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// The words in a frame's contents.
+/// Deserializes the payload of a control frame.
 pub fn read<T: DeserializeOwned>(contents: &[u8]) -> Option<T> {
     postcard::from_bytes(contents).ok()
 }
 
-/// The first part of a frame with messages: who has sent them, and to which group.
+/// Batch header: the sender and the destination group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The sender's node.
     pub node: u32,
-    /// The sender.
     pub pid: u32,
-    /// The group.
     pub group: Vec<u8>,
 }
 
 impl Batch {
-    /// The size of what comes first.
+    /// Size of the fixed part of the header.
     pub const FIXED: usize = 16;
 
-    /// The beginning of a frame with `length` bytes of messages, which follow it.
+    /// Encodes the header of a frame that will hold `length` bytes of messages.
     pub fn encode(&self, length: usize) -> Vec<u8> {
         let name = padded(self.group.len());
         let mut bytes = Vec::with_capacity(HEAD + Batch::FIXED + name);
@@ -113,13 +107,12 @@ impl Batch {
         bytes
     }
 
-    /// How many bytes of a frame's contents come before the messages, according to the first
-    /// [`Batch::FIXED`] of them.
+    /// Size of the batch header, computed from its first [`Batch::FIXED`] bytes.
     pub fn size(fixed: [u8; Batch::FIXED]) -> usize {
         Batch::FIXED.saturating_add(padded(number(&fixed, 8) as usize))
     }
 
-    /// Reads what [`Batch::size`] says.
+    /// Decodes a header of [`Batch::size`] bytes.
     pub fn decode(bytes: &[u8]) -> Option<Batch> {
         let (fixed, name) = bytes.split_at_checked(Batch::FIXED)?;
         let length = number(fixed, 8) as usize;

@@ -1,11 +1,11 @@
-//! What Corosync's client libraries and the daemon say to each other.
+//! Protocol between the Corosync client libraries and the daemon.
 //!
-//! A program has two connections. On the first one it gets events, and sends nothing after the
-//! greeting: so it can be polled for as long as there is something to read. The second one takes
-//! requests, each of which gets one response, and messages for a process group, which get none.
+//! A client opens two connections. The first receives events and sends nothing after the hello, so it polls
+//! as readable exactly while events are pending. The second carries requests, which get one response each,
+//! and process group messages, which get none.
 //!
-//! Everything is sent in frames ([`frame`]). Messages for a group are passed on as they are, so many of
-//! them can be read, ordered and delivered at once.
+//! All data is framed ([`frame`]). Group messages are forwarded unchanged, so they can be read, ordered and
+//! delivered in batches.
 
 #![forbid(unsafe_code)]
 
@@ -17,238 +17,205 @@ pub use values::{CS, Value};
 use membership_base::Versions;
 use serde::{Deserialize, Serialize};
 
-/// The versions of this protocol. A program keeps the library that it has started with when the daemon
-/// is upgraded.
+/// Supported protocol versions. A running client keeps its old library across a daemon upgrade.
 pub const PROTOCOL: Versions = Versions::new(1, 1);
 
-/// The name of the socket, in the daemon's folder.
+/// Socket name in the daemon's run directory.
 pub const SOCKET: &str = "libraries.sock";
 
-/// The largest message for a process group.
+/// Maximum size of a process group message.
 pub const MESSAGE_MAX: usize = 16 << 20;
 
-/// The first thing that a program sends on a connection.
+/// The first message a client sends on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hello {
-    /// On the connection for events.
+    /// Opens the event connection.
     Events {
-        /// The versions that it can use.
+        /// Protocol versions the client supports.
         versions: Versions,
-        /// The library that it uses.
         library: Library,
     },
-    /// On the connection for requests.
+    /// Opens the request connection.
     Requests {
-        /// The number that the other one has got.
+        /// The id assigned to the event connection.
         connection: u64,
     },
 }
 
-/// One of the libraries, with the number of its service in Corosync.
+/// A client library. The discriminant is its Corosync service id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Library {
-    /// `libcmap`.
     Cmap = 0,
-    /// `libcfg`.
     Cfg = 1,
-    /// `libcpg`.
     Cpg = 2,
-    /// `libquorum`.
     Quorum = 3,
-    /// `libvotequorum`.
     Votequorum = 5,
 }
 
-/// A process on a node, and its part in a change of its group.
+/// A group member, with the reason it appears in a configuration change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
-    /// The node.
     pub node: u32,
-    /// Its id there.
     pub pid: u32,
     /// One of `cpg_reason_t`.
     pub reason: u32,
 }
 
-/// A ring.
+/// A ring id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ring {
-    /// The node that has formed it.
+    /// The ring's representative.
     pub node: u32,
-    /// Its number.
+    /// Ring sequence number.
     pub seq: u64,
 }
 
-/// What a program asks for.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// To join a process group.
+    /// Joins a process group.
     Join {
-        /// Its name.
         group: Vec<u8>,
-        /// The id of the process, as it knows it.
+        /// The process id as reported by the client.
         pid: u32,
-        /// Whether it wants to be told of the ring when it has joined.
+        /// Whether to send the current ring after joining.
         wants_ring: bool,
     },
-    /// To leave the group.
+    /// Leaves the group.
     Leave,
-    /// The members of a group.
+    /// Lists the members of a group.
     Members {
-        /// Its name.
         group: Vec<u8>,
     },
-    /// All groups with their members.
+    /// Lists all groups and their members.
     Groups,
-    /// The state of membership and votes.
+    /// Queries membership and vote state.
     State,
-    /// To be told of members and quorum.
+    /// Subscribes to membership and quorum events.
     Track {
-        /// Now.
+        /// Send the current state immediately.
         current: bool,
-        /// Whenever they change.
+        /// Send every change.
         changes: bool,
     },
-    /// Not to be told any more.
+    /// Cancels the subscription.
     TrackStop,
-    /// To change the expected votes.
+    /// Sets the expected votes.
     ExpectVotes(u32),
-    /// Something for the quorum device with this name.
+    /// A call for the named quorum device.
     Device(String, DeviceCall),
-    /// The keys that begin with this.
+    /// Lists the keys with this prefix.
     Keys(String),
-    /// To set a key.
     SetKey(String, Value),
-    /// To remove a key.
     DeleteKey(String),
-    /// To add this to a number.
+    /// Adds a delta to an integer key.
     AdjustKey(String, i64),
-    /// To be told of all keys that change, or not any more.
+    /// Enables or disables key change notifications.
     TrackKeys(bool),
-    /// To have `corosync.conf` read again on all nodes.
+    /// Reloads `corosync.conf` on all nodes.
     Reload,
-    /// To have the daemon of a node end, and why.
+    /// Terminates the daemon on a node, with a reason.
     Kill(u32, String),
-    /// To have this daemon end.
+    /// Shuts down the local daemon.
     Shutdown {
         /// One of `corosync_cfg_shutdown_flags_t`.
         flags: u32,
     },
-    /// To be asked before the daemon ends, or not any more.
+    /// Enables or disables shutdown confirmation requests.
     TrackShutdown(bool),
-    /// Whether the daemon may end.
+    /// Approves or vetoes a shutdown.
     AnswerShutdown(bool),
 }
 
-/// What a program asks for that is a quorum device.
+/// A request from an external quorum device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceCall {
-    /// To be the device of this node.
+    /// Registers the client as this node's quorum device.
     Register,
-    /// Not to be it any more.
     Unregister,
-    /// To have this name.
     Rename(String),
-    /// To give the node its votes in this ring, or not.
+    /// Grants or withholds the device's votes for this ring.
     Vote(Ring, bool),
-    /// Whether these votes are to be enough for quorum.
+    /// Sets whether the device's votes alone give quorum.
     MasterWins(bool),
 }
 
-/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
-    /// The connection is there.
+    /// The connection was accepted.
     Connected {
-        /// Its number.
+        /// Connection id.
         connection: u64,
         /// The local node.
         node: u32,
     },
-    /// It is done.
     Done,
-    /// It is not done. The number is one of `cs_error_t`.
+    /// The request failed with this `cs_error_t`.
     Failed(u32),
-    /// Members of a group.
     Members(Vec<Address>),
     /// Groups with their members.
     Groups(Vec<(Vec<u8>, Vec<Address>)>),
-    /// Membership and votes.
     State(Box<State>),
     /// Keys and values, in order.
     Keys(Vec<(String, Value)>),
 }
 
-/// What a program is told without having asked.
+/// An asynchronous notification to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// Its process group has changed.
+    /// The membership of the client's process group changed.
     Group {
-        /// Its name.
         group: Vec<u8>,
-        /// Those in it now.
         members: Vec<Address>,
-        /// Those that were in it before.
         left: Vec<Address>,
-        /// Those that were not.
         joined: Vec<Address>,
     },
-    /// The ring, to which the process groups have adapted.
+    /// The process groups have synchronized on a new ring.
     Ring {
-        /// The ring.
         ring: Ring,
-        /// Its members.
         members: Vec<u32>,
     },
-    /// The members have changed.
+    /// The ring membership changed.
     Nodes {
-        /// The ring.
         ring: Ring,
-        /// Its members.
         members: Vec<u32>,
-        /// Those that were not there before.
         joined: Vec<u32>,
-        /// Those that are gone, or have been for a while.
+        /// Nodes that left, including those that have since rejoined.
         left: Vec<u32>,
     },
-    /// Whether the partition has quorum.
+    /// The partition's quorum state.
     Quorum {
-        /// The ring.
         ring: Ring,
-        /// Whether it has quorum.
         quorate: bool,
-        /// Its members.
         members: Vec<u32>,
         /// All configured nodes, and whether they are members.
         nodes: Vec<(u32, bool)>,
     },
     /// The expected votes have changed.
     ExpectedVotes(u32),
-    /// Keys have changed: the value before, and the one now.
+    /// Changed keys with their old and new values.
     Keys(Vec<(String, Option<Value>, Option<Value>)>),
-    /// The daemon wants to end, with these `corosync_cfg_shutdown_flags_t`.
+    /// Asks the client to approve a shutdown with these `corosync_cfg_shutdown_flags_t`.
     Shutdown {
-        /// The flags.
         flags: u32,
     },
 }
 
-/// Membership and votes.
+/// Membership and vote state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
     /// The local node.
     pub local: u32,
-    /// Whether this partition has quorum.
     pub quorate: bool,
-    /// The votes expected now, and those that the configuration expects.
+    /// Currently expected votes.
     pub expected_votes: u32,
-    /// The largest number of expected votes so far.
+    /// The higher of the configured and the currently expected votes.
     pub highest_expected: u32,
-    /// The votes that are there.
+    /// Votes currently present.
     pub total_votes: u32,
-    /// The votes that are needed.
+    /// Votes required for quorum.
     pub quorum: u32,
-    /// `VOTEQUORUM_INFO_*` of all nodes alike.
+    /// Cluster-wide `VOTEQUORUM_INFO_*` flags.
     pub flags: u32,
     /// The votes of the quorum device, if there is one.
     pub device_votes: Option<u32>,
@@ -259,29 +226,23 @@ pub struct State {
 /// A configured node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its id.
     pub id: u32,
-    /// Its votes.
     pub votes: u32,
-    /// Whether it is a member.
     pub is_member: bool,
-    /// Whether it has the votes of the quorum device.
+    /// Whether the node holds the quorum device's votes.
     pub has_device: bool,
-    /// The links to it.
     pub links: Vec<Link>,
 }
 
 /// A link to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
-    /// Its number.
     pub number: u8,
-    /// The address of the local node on it.
+    /// Local address.
     pub from: String,
-    /// That of the node.
+    /// Peer address.
     pub to: String,
-    /// Whether it works.
     pub is_up: bool,
-    /// The largest packet that arrives; 0 if that is not known.
+    /// Path MTU; 0 if unknown.
     pub mtu: u32,
 }

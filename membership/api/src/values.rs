@@ -1,18 +1,19 @@
-//! Values and errors with the numbers that Corosync's headers give them.
+//! Value types and error codes, numbered as in Corosync's headers.
 
 use serde::{Deserialize, Serialize};
 
-/// A value in the map of keys, as programs have it in memory.
+/// A cmap value in the client's in-memory representation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value {
     /// One of `cmap_value_types_t`.
     pub kind: u32,
-    /// Its bytes. Text has no zero at its end.
+    /// Raw bytes. Strings have no NUL terminator.
     pub bytes: Vec<u8>,
 }
 
 impl Value {
-    /// `CMAP_VALUETYPE_INT8`, the first of the integers: 8, 16, 32 and 64 bits, each with sign and without.
+    /// `CMAP_VALUETYPE_INT8`, the first integer type. Signed and unsigned 8, 16, 32 and 64 bits follow in
+    /// order.
     pub const FIRST_INTEGER: u32 = 1;
     /// `CMAP_VALUETYPE_STRING`.
     pub const TEXT: u32 = 11;
@@ -23,7 +24,7 @@ impl Value {
     pub fn unsigned(size: usize, number: u64) -> Value {
         let kind =
             [(1, 2), (2, 4), (4, 6)].into_iter().find(|(s, _)| *s == size).map_or(8, |(_, k)| k);
-        // The lowest bytes are where a program of this machine looks for them.
+        // Clients expect native byte order.
         let bytes = match size {
             1 => (number as u8).to_ne_bytes().to_vec(),
             2 => (number as u16).to_ne_bytes().to_vec(),
@@ -33,12 +34,11 @@ impl Value {
         Value { kind, bytes }
     }
 
-    /// Text.
     pub fn text(text: &str) -> Value {
         Value { kind: Value::TEXT, bytes: text.as_bytes().to_vec() }
     }
 
-    /// How many bytes a value of this kind has, if that is always the same.
+    /// Size in bytes of a fixed-size type.
     pub fn size_of(kind: u32) -> Option<usize> {
         match kind {
             1 | 2 => Some(1),
@@ -49,14 +49,13 @@ impl Value {
         }
     }
 
-    /// Whether this can be a value: it has a known kind, and its size.
+    /// Whether the type is known and the size matches it.
     pub fn is_valid(&self) -> bool {
         let text = matches!(self.kind, Value::TEXT | Value::BINARY);
         text || Value::size_of(self.kind) == Some(self.bytes.len())
     }
 
-    /// The integer with `by` added to it, which begins again at the end of its range. `None` if it is no
-    /// integer.
+    /// Adds `by` with wraparound. Returns `None` if the value is not an integer.
     pub fn adjusted(&self, by: i64) -> Option<Value> {
         let by = by as u64;
         let bytes = match (self.kind, &self.bytes[..]) {
@@ -78,43 +77,30 @@ impl Value {
     }
 }
 
-/// Errors and their numbers, as in `cs_error_t`.
+/// Error codes, as in `cs_error_t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum CS {
-    /// The library or the daemon has failed.
+    /// Internal error in the library or the daemon.
     Library = 2,
-    /// Not within the time limit.
     Timeout = 5,
-    /// Not now.
     TryAgain = 6,
-    /// The program has passed nonsense.
     InvalidParam = 7,
-    /// Out of memory.
     NoMemory = 8,
-    /// Unknown handle.
     BadHandle = 9,
-    /// Something else is under way.
+    /// Another operation is in progress.
     Busy = 10,
-    /// That is not allowed.
+    /// Permission denied.
     Access = 11,
-    /// It is not there.
     NotExist = 12,
-    /// The name is too long.
     NameTooLong = 13,
-    /// It is there already.
     Exist = 14,
-    /// Not enough space.
     NoSpace = 15,
-    /// There are not enough resources.
     NoResources = 18,
-    /// That is not supported.
     NotSupported = 19,
-    /// It has failed.
     FailedOperation = 21,
-    /// It is about something else, such as an earlier ring.
+    /// The request does not match the current state, e.g. it refers to an earlier ring.
     MessageError = 22,
-    /// It is too large.
     TooBig = 26,
     /// No further entries.
     NoSections = 27,

@@ -1,4 +1,4 @@
-//! A program may run with the library of an earlier release.
+//! Wire compatibility with client libraries from earlier releases.
 
 use membership_api::frame::Batch;
 use membership_api::{Event, Hello, PROTOCOL, Request, Response};

@@ -1,9 +1,8 @@
-//! Types shared by every state machine: time as data, seeded randomness, node ids, views,
-//! deliveries.
+//! Types shared by all state machines: time, seeded randomness, node ids, views and deliveries.
 //!
-//! Protocols and policies in this project have no clock, socket, file or source of randomness of
-//! their own. They are given an [`Instant`] with each input, and an [`Rng`] when they are created:
-//! by the daemon from the real machine, by the simulator from a seed.
+//! Protocols and policies in this project never access a clock, socket, file or random source. They receive
+//! an [`Instant`] with each input and an [`Rng`] at construction. The daemon supplies real ones; the
+//! simulator derives them from a seed.
 
 #![forbid(unsafe_code)]
 
@@ -62,23 +61,22 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Identifies one start of a node's daemon. It grows with every start of the same node, even if the
-/// clock is set back; incarnations of different nodes are unrelated.
+/// Identifies one start of a node's daemon. Increases with every start of that node, even if the clock is set
+/// back. Incarnations of different nodes are unrelated.
 ///
-/// The transport assigns it once per start and everything else receives it from there, so that all
-/// parts of a daemon agree on it.
+/// The transport assigns it once per start and passes it to all other components, so they agree on it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Incarnation(pub u64);
 
 impl Incarnation {
-    /// Neither the clock nor any number of restarts reaches a higher one.
+    /// Upper bound, unreachable by the clock or by any number of restarts.
     pub const MAX: Incarnation = Incarnation(1 << 62);
 
-    /// The incarnation of a start at this time (since the epoch), following the last one that the
-    /// node has stored: always larger, even if the clock was set back. Time is part of it only so
-    /// that a node that has lost its state does not reuse an earlier number.
+    /// The next incarnation after the stored one, for a start at `clock` (since the epoch). Always larger,
+    /// even if the clock was set back. The time is only used so that a node that lost its state does not
+    /// reuse a number.
     pub fn next(self, clock: Duration) -> Incarnation {
         let micros = u64::try_from(clock.as_micros()).unwrap_or(u64::MAX).min(Self::MAX.0);
         Incarnation(micros.max(self.0.saturating_add(1)))
@@ -91,37 +89,36 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// When a message may be delivered.
+/// Delivery guarantee of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
-    /// As soon as its place in the order is settled.
+    /// Delivered as soon as its position in the total order is fixed.
     Agreed,
-    /// Once every member is known to have received it, so that no single loss can undo it.
+    /// Delivered once every member is known to have received it, so no single failure can lose it.
     Safe,
 }
 
 /// The membership as the layers above the ring see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// The ring's sequence number: it grows with every new membership on every member.
+    /// Ring sequence number; increases with every new membership on every member.
     pub id: u64,
     /// The members, ascending; always contains the local node.
     pub members: Vec<NodeId>,
     /// Whether this partition may act (see the `membership-quorum` crate).
     pub quorate: bool,
-    /// Whether no other set of configured nodes can have quorum without a member of this partition,
-    /// now or later, by the configured votes alone. False for a partition that is quorate by other
-    /// rules: one of two nodes, by an operator's decision, after other nodes were given up, or with
-    /// members that only vote.
+    /// Whether this partition intersects every possible quorum, now or later, by the configured votes alone.
+    /// False if it is quorate by another rule: `two_node`, an operator override, lowered expected votes after
+    /// node losses, or vote-only members.
     #[serde(default)]
     pub exclusive: bool,
-    /// Whether no other partition is quorate while this one is: because it is exclusive, or because
-    /// it has the votes of nodes that only vote, or of a quorum device that are given up in time.
+    /// Whether this is the only quorate partition: it is either exclusive, or holds the votes of vote-only
+    /// nodes or of a quorum device whose votes expire in time.
     #[serde(default)]
     pub sole: bool,
-    /// Whether the votes of hosts without a daemon count here, and the absent nodes are a majority. These may
-    /// have gone on without this partition, or do so later: it can run resources, but must not acknowledge
-    /// changes. Only on top of Corosync.
+    /// Whether this partition counts votes from hosts without a daemon while the absent nodes form a
+    /// majority. That majority may have proceeded on its own, or may later, so this partition can run
+    /// resources but must not acknowledge changes. Only applies on top of Corosync.
     #[serde(default)]
     pub outnumbered: bool,
     /// The transitional members: those that moved to this view together with the local node from
@@ -130,12 +127,11 @@ pub struct View {
     /// was a member of the previous view, so its state has to be compared.
     #[serde(default)]
     pub transitional_members: Vec<NodeId>,
-    /// Nodes with which a ring was agreed since the previous view without being installed here.
-    /// Each of them may have installed it, and so may have shared a view with the local node.
+    /// Nodes with which a ring was committed since the previous view but not installed locally. Any of them
+    /// may have installed it, and so may have shared a view with the local node.
     #[serde(default)]
     pub met: Vec<NodeId>,
-    /// The newest version of the [protocol between nodes](PROTOCOL) that all members can use; the
-    /// same on all of them.
+    /// The highest [cluster protocol](PROTOCOL) version that all members support; identical on all members.
     #[serde(default)]
     pub version: u8,
 }
@@ -145,7 +141,6 @@ pub struct View {
 pub struct Delivered {
     /// The sender, possibly the local node.
     pub sender: NodeId,
-    /// The payload.
     pub bytes: Vec<u8>,
 }
 
@@ -155,12 +150,10 @@ pub struct Delivered {
 pub struct Rng(u64);
 
 impl Rng {
-    /// A generator that starts from `seed`.
     pub fn new(seed: u64) -> Rng {
         Rng(seed)
     }
 
-    /// The next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

@@ -1,8 +1,8 @@
 //! Deliberate defects ("mutants") that prove that the simulator's checkers detect real ones.
 //!
-//! Code that upholds a guarantee asks [`mutant`] whether to violate it. Without the feature
-//! `mutants` that is a constant `false` and compiled away. With it nothing is violated
-//! until [`set`] selects a mutant, which only the simulator does.
+//! Code that upholds a guarantee calls [`mutant`] to decide whether to violate it. Without the `mutants`
+//! feature the call is a constant `false` and is compiled away. With it, nothing is violated until [`set`]
+//! selects a mutant, which only the simulator does.
 
 #[cfg(feature = "mutants")]
 use std::cell::Cell;
@@ -19,7 +19,6 @@ macro_rules! mutants {
         }
 
         impl Mutant {
-            /// All mutants.
             pub const ALL: &[Mutant] = &[$(Mutant::$variant,)*];
 
             /// The name on the command line.
@@ -33,7 +32,7 @@ macro_rules! mutants {
 }
 
 mutants! {
-    /// A change is acknowledged before any disk has it.
+    /// A change is acknowledged before it is written to any disk.
     NoDisk = "acknowledged-without-disk",
     /// One replica applies changes differently.
     Diverging = "replica-diverges",
@@ -43,7 +42,7 @@ mutants! {
     NoPending = "no-pending-entry",
     /// Operations do not wait for those started by earlier transitions.
     NoLanes = "lanes-off",
-    /// A plan is carried out although something has happened since it was requested.
+    /// A plan is executed although its input has changed since it was requested.
     OutdatedPlan = "outdated-plan",
     /// A migration starts before all members know about it.
     AgreedMigration = "migration-not-safe",
@@ -55,7 +54,7 @@ mutants! {
     EarlyMerge = "groups-merged-early",
     /// A stop is given the configured parameters instead of those of its start.
     StopParameters = "stop-without-start-parameters",
-    /// A tool is shown the members' logs before all of them have told what is in theirs.
+    /// A tool receives the members' logs before all members have reported theirs.
     EarlyLogs = "logs-shown-early",
 }
 

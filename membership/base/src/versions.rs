@@ -1,31 +1,28 @@
-//! Versions of protocols, so that programs of neighbouring releases work together.
+//! Protocol version ranges, for interoperability between adjacent releases.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The protocol between nodes: the frames of the ring, and everything that is sent over it.
+/// The cluster protocol: ring frames and everything sent over the ring.
 ///
-/// `CONTRIBUTING.md` says how to change a message and when to raise these numbers.
+/// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
 pub const PROTOCOL: Versions = Versions::new(10, 12);
 
-/// All versions of a protocol that a program can use, from `lowest` to `highest`.
+/// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versions {
-    /// The oldest one.
     pub lowest: u8,
-    /// The newest one.
     pub highest: u8,
 }
 
 impl Versions {
-    /// The versions from `lowest` to `highest`.
     pub const fn new(lowest: u8, highest: u8) -> Versions {
         Versions { lowest, highest }
     }
 
-    /// The versions that both sides can use; `None` if there are none. A message that only some
-    /// versions have may be sent if the `highest` of these has it.
+    /// The versions both sides support; `None` if there are none. A version-dependent message may be sent if
+    /// the `highest` common version has it.
     pub fn common(self, other: Versions) -> Option<Versions> {
         let (lowest, highest) = (self.lowest.max(other.lowest), self.highest.min(other.highest));
         (lowest <= highest).then_some(Versions { lowest, highest })
@@ -57,7 +54,7 @@ mod tests {
         assert_eq!(next.common(old), None);
     }
 
-    /// The ring relies on it: members are compared in pairs.
+    /// The ring relies on this property because it compares members pairwise.
     #[test]
     fn where_every_two_have_a_version_in_common_all_have_one() {
         let ranges = || (0..5).flat_map(|l| (l..5).map(move |h| Versions::new(l, h)));

@@ -1,4 +1,4 @@
-//! A program that is connected.
+//! Per-client connection state.
 
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -12,37 +12,37 @@ use nix::sys::socket::{setsockopt, sockopt};
 use crate::inbox::Peer;
 use crate::stream::{Input, Outgoing};
 
-/// What the system keeps of events that a program has not read.
+/// Kernel send buffer size for the event connection.
 const BUFFER: usize = 1 << 20;
-/// A program is behind with reading if more than this waits for it, until it is less than the second.
+/// High and low watermarks of the backlog: a client counts as lagging above the first until it falls below
+/// the second.
 const BEHIND: (usize, usize) = (4 << 20, 1 << 20);
-/// A program for which more than this waits is disconnected.
+/// A client whose backlog exceeds this is disconnected.
 pub(crate) const WAITING_MAX: usize = 128 << 20;
 
-/// A program.
 pub(crate) struct Client {
     pub(crate) peer: Peer,
     pub(crate) library: Library,
-    /// The name of the process; empty if that cannot be found out.
+    /// Process name; empty if unknown.
     pub(crate) name: String,
-    /// How many requests it has made. Messages for a group are none.
+    /// Number of requests, not counting group messages.
     pub(crate) asked: u64,
     pub(crate) events: Arc<UnixStream>,
-    /// Once it has made its second connection.
+    /// Set once the client has opened its second connection.
     pub(crate) requests: Option<Arc<UnixStream>>,
     pub(crate) input: Input,
     out: Outgoing,
     answers: Outgoing,
-    /// It has asked for something that takes a moment; the next request has to wait.
+    /// A request still in progress, which blocks the next one.
     pub(crate) waits: Option<Request>,
-    /// It has sent messages for which there is no room yet.
+    /// The client has sent messages that the ring cannot accept yet.
     pub(crate) is_blocked: bool,
-    /// It sends a stream of messages, which are left to accumulate until then.
+    /// While the client is streaming, reads are deferred until this time to batch its messages.
     pub(crate) read_after: Option<Instant>,
-    /// It has closed the connection for events. What it has sent before is still taken.
+    /// The client closed its event connection. Data it sent earlier is still processed.
     pub(crate) has_ended: bool,
     pub(crate) is_behind: bool,
-    /// What it wants to be told of.
+    /// Event subscriptions.
     pub(crate) tracks: bool,
     pub(crate) tracks_keys: bool,
     pub(crate) tracks_shutdown: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(events: Arc<UnixStream>, peer: Peer, library: Library) -> Client {
-        // Without the permission for it, more of what waits is in this process.
+        // Without the required privilege, more of the backlog is buffered in this process.
         if setsockopt(&events, sockopt::SndBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&events, sockopt::SndBuf, &BUFFER);
         }
@@ -76,18 +76,18 @@ impl Client {
         }
     }
 
-    /// Whether it has to be polled for room, on each of its connections.
+    /// Whether each of the two connections must be polled for writability.
     pub(crate) fn wants_room(&self) -> (bool, bool) {
         (!self.out.is_empty(), !self.answers.is_empty())
     }
 
-    /// Whether its requests are read now.
+    /// Whether requests are currently read from this client.
     pub(crate) fn is_heard(&self) -> bool {
         let is_ready = !self.input.is_full && self.read_after.is_none();
         is_ready && self.waits.is_none() && self.answers.is_empty()
     }
 
-    /// Part of an event.
+    /// Queues part of an event.
     pub(crate) fn pass(&mut self, bytes: Arc<Vec<u8>>, start: usize) {
         if !self.has_ended {
             self.out.push(bytes, start);
@@ -98,8 +98,8 @@ impl Client {
         self.answers.push(Arc::new(frame::words(response)), 0);
     }
 
-    /// Writes the events that can be written, and returns whether nothing is left to do. A program that has
-    /// ended may have sent something before, so only the end of that ends its connection.
+    /// Writes as many events as possible and returns whether none remain. A client that has exited may have
+    /// unread requests, so only EOF on those closes its connection.
     pub(crate) fn flush_events(&mut self) -> bool {
         if !self.has_ended && self.out.flush(&self.events).is_err() {
             self.has_ended = true;
@@ -110,7 +110,7 @@ impl Client {
         self.out.is_empty() && !self.has_ended
     }
 
-    /// Writes what can be written.
+    /// Writes as much as possible without blocking.
     pub(crate) fn flush(&mut self) {
         self.flush_events();
         if let Some(stream) = &self.requests
@@ -120,17 +120,17 @@ impl Client {
         }
     }
 
-    /// Bytes that wait for it.
+    /// Bytes queued for this client.
     pub(crate) fn backlog(&self) -> usize {
         self.out.len()
     }
 
-    /// Whether events wait for it, here or in the connection.
+    /// Whether unread events remain in the queue or the socket buffer.
     pub(crate) fn has_unread_events(&self) -> bool {
         !self.has_ended && (!self.out.is_empty() || unread_bytes(self.events.as_fd()) > 0)
     }
 
-    /// Whether it has fallen behind, or has caught up, since the last time.
+    /// Whether the client has started lagging or has caught up since the last call.
     pub(crate) fn pace_changed(&mut self) -> bool {
         let limit = if self.is_behind { BEHIND.1 } else { BEHIND.0 };
         let is_behind = self.out.len() > limit;

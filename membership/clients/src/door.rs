@@ -1,5 +1,5 @@
-//! Who may connect: root, the cluster's own user and group, and those that `uidgid` in `corosync.conf`
-//! and in the files of `uidgid.d` lists.
+//! Listener and access control. Admits root, the cluster user and group, and the ids listed in `uidgid`
+//! sections of `corosync.conf` and `uidgid.d`.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
@@ -20,7 +20,7 @@ use crate::inbox::{Incoming, Peer, Sender};
 /// The cluster's own user and group.
 const USER: &str = "hacluster";
 const GROUP: &str = "haclient";
-/// Connections that may wait until their user has been looked up; further ones are refused.
+/// Maximum number of connections awaiting a user lookup; further ones are refused.
 const WAITING_MAX: usize = 64;
 
 /// A line `uid: NAME` or `gid: NAME`, where the name may be a number.
@@ -40,10 +40,10 @@ impl Listed {
     }
 }
 
-/// The socket, and who may use it.
+/// The listening socket and its access control.
 pub(crate) struct Door {
     pub(crate) listener: Arc<UnixListener>,
-    /// The user data base may be slow or hang, so others than root are looked up on another thread.
+    /// User database lookups can be slow or hang, so non-root peers are checked on another thread.
     unknown: SyncSender<(UnixStream, Peer)>,
     listed: Arc<Mutex<Vec<Listed>>>,
 }
@@ -57,7 +57,7 @@ impl Door {
         }
         let listener = UnixListener::bind(path)?;
         listener.set_nonblocking(true)?;
-        // Everybody gets a reply, even if it is a refusal.
+        // World-writable, so that unauthorized clients also get a proper error reply.
         fs::set_permissions(path, fs::Permissions::from_mode(0o666))?;
         let (unknown, waiting) = sync_channel(WAITING_MAX);
         let listed: Arc<Mutex<Vec<Listed>>> = Arc::default();
@@ -74,7 +74,7 @@ impl Door {
             listed.filter_map(|(key, value)| Listed::new(key, value)).collect();
     }
 
-    /// The next connection of root. Others follow as [`Incoming::Admitted`].
+    /// Accepts the next connection from root. Other users arrive later as [`Incoming::Admitted`].
     pub(crate) fn accept(&self) -> Option<(UnixStream, Peer)> {
         loop {
             let (stream, _) = self.listener.accept().ok()?;
@@ -98,7 +98,7 @@ impl Door {
     }
 }
 
-/// Says why a program is not served.
+/// Sends an error response to a rejected client.
 pub(crate) fn refuse(mut stream: &UnixStream, why: CS) {
     // This fits into the buffer of a new connection, and the peer may have hung up.
     let _ = io::Write::write(&mut stream, &frame::words(&Response::Failed(why as u32)));
@@ -126,7 +126,7 @@ fn look_up(
     }
 }
 
-/// What the files of a folder list.
+/// Reads the entries from all files in a directory.
 fn in_folder(folder: &Path) -> Vec<Listed> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let read = |path: PathBuf| match text_files::read(path) {

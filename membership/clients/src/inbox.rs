@@ -1,4 +1,4 @@
-//! The queue from other threads, above all the ring's, to the server's.
+//! Queue from other threads, mainly the ring thread, to the server thread.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -13,8 +13,8 @@ use membership_qdevice::wire;
 use membership_transport::Status;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-/// Bytes of messages that may wait. If this thread gets no processor for so long, further messages of
-/// programs are dropped, and the programs in groups are disconnected.
+/// Limit on queued message bytes. If the server thread is starved until it is reached, further client
+/// messages are dropped and all group members are disconnected.
 const BYTES_MAX: usize = 128 << 20;
 
 /// Events for the server.
@@ -25,7 +25,7 @@ pub(crate) enum Incoming {
         together: Vec<NodeId>,
     },
     Delivered(Delivered),
-    /// Messages of programs were dropped here.
+    /// Client messages were dropped at this point.
     Gap,
     Room,
     Quorum {
@@ -33,20 +33,20 @@ pub(crate) enum Incoming {
         members: Vec<NodeId>,
     },
     Configured(Box<Config>),
-    /// The same, but without waiting for the votes of the quorum device.
+    /// Like `Configured`, but delivered without waiting for the quorum device's votes.
     Device(Box<Config>),
-    /// What the members call the ring in these votes.
+    /// The ring id that the members use in quorum device votes.
     DeviceRing(wire::RingId),
-    /// The ring's state, for a program's request or to find out what has changed.
+    /// Ring status, requested for a client or for change detection.
     Status(Option<ClientId>, Box<Status>),
-    /// The ring is too busy to report its state for this program.
+    /// The ring is too busy to report its status for this client.
     Refused(ClientId),
     Reloaded(ClientId, bool),
-    /// Somebody may connect.
+    /// A connection that passed the access check.
     Admitted(UnixStream, Peer),
 }
 
-/// Who is at the other end of a connection.
+/// Peer credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub(crate) uid: u32,
@@ -56,7 +56,7 @@ pub(crate) struct Peer {
 
 struct Shared {
     bell: Arc<EventFd>,
-    /// Nobody looks into the queue before the bell rings.
+    /// Set while the receiver is blocked and must be woken through the eventfd.
     sleeps: AtomicBool,
     bytes: AtomicUsize,
     has_gap: AtomicBool,
@@ -89,16 +89,16 @@ pub(crate) fn channel() -> io::Result<(Sender, Receiver)> {
 
 impl Sender {
     pub(crate) fn send(&self, incoming: Incoming) {
-        // The server ends only with the daemon.
+        // The receiver lives as long as the daemon.
         let _ = self.queue.send(incoming);
         self.wake();
     }
 
     pub(crate) fn wake(&self) {
-        // The other side says that it sleeps, and then looks once more.
+        // The receiver sets `sleeps` and then rechecks the queue.
         fence(Ordering::SeqCst);
         if self.shared.sleeps.swap(false, Ordering::AcqRel) {
-            // It can only fail if the bell rings already.
+            // Fails only if the eventfd is already signalled.
             let _ = self.shared.bell.write(1);
         }
     }
@@ -118,7 +118,6 @@ impl Sender {
 }
 
 impl Receiver {
-    /// The next event, if there is one.
     pub(crate) fn next(&mut self) -> Option<Incoming> {
         let next = self.next.take().or_else(|| self.queue.try_recv().ok())?;
         match &next {
@@ -131,7 +130,7 @@ impl Receiver {
         Some(next)
     }
 
-    /// Whether to wait for the bell: nothing is there.
+    /// Prepares to block; returns true if the queue is empty.
     pub(crate) fn sleeps(&mut self) -> bool {
         self.shared.sleeps.store(true, Ordering::Release);
         fence(Ordering::SeqCst);
@@ -143,7 +142,7 @@ impl Receiver {
         self.next.is_none()
     }
 
-    /// Whether nothing was there, and nothing has been sent since.
+    /// Whether the queue was empty and nothing has been sent since.
     pub(crate) fn is_idle(&self) -> bool {
         self.next.is_none() && self.shared.sleeps.load(Ordering::Acquire)
     }

@@ -1,5 +1,4 @@
-//! The map of keys that `libcmap` shows: what the ring says about itself and its configuration, and what
-//! programs have added on this node.
+//! The key-value map behind `libcmap`: ring state, configuration, and keys added by local clients.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +6,14 @@ use membership_api::{CS, Value};
 use membership_conf::CmapValue;
 use membership_transport::Status;
 
-/// The longest name of a key, and the shortest (`CMAP_KEYNAME_MAXLEN`, `CMAP_KEYNAME_MINLEN`).
+/// Allowed key name lengths (`CMAP_KEYNAME_MINLEN`, `CMAP_KEYNAME_MAXLEN`).
 const NAME: std::ops::RangeInclusive<usize> = 3..=255;
-/// Keys that programs may add.
+/// Maximum number of client-defined keys.
 const OWN_MAX: usize = 10_000;
-/// The largest value of such a key.
+/// Maximum value size of a client-defined key.
 const VALUE_MAX: usize = 64 << 10;
 
-/// What begins like this belongs to the daemon. To accept another value would have no effect.
+/// Read-only key prefixes. The daemon owns these keys, and writing them would have no effect.
 const FIXED: [&str; 14] = [
     "config.",
     "logging.",
@@ -33,19 +32,18 @@ const FIXED: [&str; 14] = [
 ];
 
 pub(crate) type Map = BTreeMap<String, Value>;
-/// A key, its value before, and its value now.
+/// Key, old value and new value.
 pub(crate) type Change = (String, Option<Value>, Option<Value>);
 
 #[derive(Default)]
 pub(crate) struct Keys {
-    /// Those that programs have added.
+    /// Client-defined keys.
     own: Map,
-    /// What programs that want to be told of changes have been told last.
+    /// The snapshot last reported to subscribers.
     told: Map,
 }
 
 impl Keys {
-    /// All keys.
     pub(crate) fn all(&self, status: &Status) -> Map {
         let value = |value: &CmapValue| match value {
             CmapValue::U8(n) => Value::unsigned(1, u64::from(*n)),
@@ -58,7 +56,7 @@ impl Keys {
         self.own.clone().into_iter().chain(all).collect()
     }
 
-    /// What has changed since the last time.
+    /// Returns the changes since the last call.
     pub(crate) fn changes(&mut self, now: Map) -> Vec<Change> {
         let before = std::mem::replace(&mut self.told, now);
         let gone = before.iter().filter(|(key, _)| !self.told.contains_key(*key));
@@ -94,7 +92,7 @@ impl Keys {
         }
     }
 
-    /// Adds to a number.
+    /// Adds `by` to an integer key.
     pub(crate) fn adjust(&mut self, key: String, by: i64) -> Result<(), CS> {
         let Some(old) = self.own.get(&key) else {
             let is_fixed = FIXED.iter().any(|prefix| key.starts_with(prefix));

@@ -1,11 +1,10 @@
-//! Serves programs that use Corosync's client libraries: process groups, quorum, the map of keys, and
-//! control of the daemon.
+//! Server for the Corosync client libraries: process groups, quorum, cmap and daemon control.
 //!
-//! It has a thread of its own, which never waits for a program, and which the ring's thread never waits
-//! for: that one puts events into a queue ([`Clients`]). What many small messages cost is saved by
-//! taking them together. All that a program has written is read at once, goes over the ring as one
-//! message, and is written to the other programs as it came. Only a single message is written by the ring's
-//! thread itself, as far as that is possible at once: it would take longer to wake this one.
+//! The server runs on its own thread and never blocks on a client. The ring thread never blocks on the
+//! server; it queues events through [`Clients`]. Batching amortizes the cost of small messages: everything a
+//! client has written is read at once, sent as one ring message, and written to the receivers unchanged. As a
+//! fast path, the ring thread writes an isolated message itself if it can do so without blocking, because
+//! waking the server thread would take longer.
 
 #![forbid(unsafe_code)]
 
@@ -32,34 +31,34 @@ use membership_transport::{Event, Transport};
 use inbox::{Incoming, Sender};
 use server::{SINGLE_MAX, Server};
 
-/// A message is a single one if none has come for so long before it.
+/// A message counts as isolated if none arrived for this long before it.
 const SINGLE_AFTER: Duration = Duration::from_millis(1);
 
-/// What programs want of the daemon.
+/// A client's command to the daemon.
 pub enum Order {
-    /// Leave the cluster in good order and end.
+    /// Leave the cluster cleanly and exit.
     Shutdown,
-    /// End at once, for this reason.
+    /// Exit immediately, for this reason.
     End(String),
-    /// Read `corosync.conf` again on all nodes, and report whether it was adopted.
+    /// Reload `corosync.conf` on all nodes and report whether it was applied.
     Reload(Box<dyn FnOnce(bool) + Send>),
 }
 
-/// The running server. What the ring reports is passed to it.
+/// Handle to the running server; receives the ring's events.
 #[derive(Clone)]
 pub struct Clients {
     sender: Sender,
     ring: Arc<OnceLock<Transport>>,
     server: Arc<Mutex<Server>>,
-    /// When the last message for the groups was delivered.
+    /// When the last group message was delivered.
     last: Instant,
 }
 
 impl Clients {
-    /// Listens in the folder `run_dir`. `config` was read from `file`.
+    /// Listens in the directory `run_dir`. `config` was read from `file`.
     ///
     /// # Errors
-    /// If that is impossible.
+    /// If the server cannot be started.
     pub fn start(
         me: NodeId,
         run_dir: &Path,
@@ -80,14 +79,13 @@ impl Clients {
         Ok(Clients { sender, ring, server, last: Instant::now() })
     }
 
-    /// The ring, as soon as it runs.
+    /// Attaches the ring once it is running.
     pub fn connect(&self, ring: Transport) {
-        // Nobody else sets it.
+        // This is the only writer.
         let _ = self.ring.set(ring);
     }
 
-    /// What to tell the ring to call for its events. Those for programs are taken here; all others reach
-    /// `rest`.
+    /// Builds the ring's event callback. Events for clients are handled here; all others go to `rest`.
     pub fn before(
         &self,
         mut rest: impl FnMut(Event) + Send + 'static,

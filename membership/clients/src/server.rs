@@ -1,4 +1,4 @@
-//! The thread's loop: waits for programs and for the ring, and passes on what each has for the other.
+//! Server event loop: polls the clients and the ring and forwards data between them.
 
 mod answers;
 mod device;
@@ -30,32 +30,32 @@ use crate::shutdown::Question;
 use crate::stream::{Input, Next};
 use holds::{HOLD_CHECK, Hold};
 
-/// Programs that may be connected, and those of them that may be others than root's. Each takes two
-/// descriptors, and the daemon needs the rest of its 1024 to run agents.
+/// Maximum number of clients, in total and non-root. Each uses two file descriptors, and the daemon needs the
+/// rest of its 1024 to run agents.
 const CLIENTS_MAX: (usize, usize) = (256, 128);
-/// Connections that have not said what they want, and how long they may take for that.
+/// Maximum number of connections that have not sent a hello yet, and their timeout.
 const STRANGERS_MAX: usize = 64;
 const GREETING: Duration = Duration::from_secs(10);
-/// The pause between two reads of a stream of messages. Without it, every few of them would take a rotation of the
-/// token, which leaves programs less of the processors.
+/// Delay between reads from a streaming client. Without it, every few messages would cost a token rotation
+/// and take CPU time from the clients.
 const STREAM_PAUSE: Duration = Duration::from_micros(900);
 /// Every node handles the batches of all senders, so the pause is multiplied by the number of nodes that
 /// have sent within this time, up to a limit.
 const SENDING: Duration = Duration::from_millis(10);
 const SENDERS_MAX: u32 = 4;
-/// Bytes from the ring that are handled before programs get theirs.
+/// Bytes of ring events to process before flushing to clients.
 const ROUND: usize = 1 << 20;
-/// The largest message that the ring's thread may write to programs itself, and to how many of them.
+/// Fast path limits: the largest message the ring thread writes directly, and the most receivers.
 pub(crate) const SINGLE_MAX: usize = 128 << 10;
 const RECEIVERS_MAX: usize = 8;
 
-/// How long a stream is left unread, if messages of these nodes were last delivered at these times.
+/// Read delay for a streaming client, given the time of each node's last delivered message.
 fn stream_pause(senders: &BTreeMap<NodeId, Instant>, now: Instant) -> Duration {
     let recent = senders.values().filter(|at| now.duration_since(**at) < SENDING).count();
     STREAM_PAUSE * u32::try_from(recent).unwrap_or(u32::MAX).clamp(1, SENDERS_MAX)
 }
 
-/// A connection that has not said what it is for.
+/// A connection that has not sent its hello yet.
 struct Stranger {
     stream: Arc<UnixStream>,
     peer: Peer,
@@ -63,41 +63,41 @@ struct Stranger {
     since: Instant,
 }
 
-/// What the ring has reported last.
+/// The last view reported by the ring.
 #[derive(Default)]
 struct View {
     ring: RingId,
     members: Vec<NodeId>,
     quorate: bool,
-    /// Nodes that have left since programs were last told about quorum.
+    /// Nodes that left since the last quorum notification.
     left: Vec<NodeId>,
     /// The configured nodes.
     nodes: Vec<NodeId>,
     expected_votes: Option<u32>,
 }
 
-/// What has happened at a connection.
+/// A readiness event on a connection.
 enum Ready {
     Door,
     Bell,
     Stranger(usize),
-    /// On the connection for events there is room, or it is closed.
+    /// The event connection is writable or closed.
     Events(ClientId, bool),
     Requests(ClientId),
 }
 
-/// Connections to wait for, and for how long.
+/// A poll set and its timeout.
 struct Watch {
     all: Vec<(Ready, Arc<dyn AsFd>, PollFlags)>,
     timeout: PollTimeout,
 }
 
 impl Watch {
-    /// Waits until something has happened.
+    /// Blocks until a descriptor is ready or the timeout expires.
     fn wait(self) -> Vec<Ready> {
         let mut fds: Vec<_> =
             self.all.iter().map(|(_, fd, flags)| PollFd::new(fd.as_fd(), *flags)).collect();
-        // After an interruption nothing is ready.
+        // Treat an interrupted poll as no events.
         let happened: Vec<PollFlags> = match poll(&mut fds, self.timeout).unwrap_or(0) {
             0 => Vec::new(),
             _ => fds.iter().map(|fd| fd.revents().unwrap_or(PollFlags::empty())).collect(),
@@ -121,28 +121,28 @@ pub(crate) struct Server {
     orders: Box<dyn Fn(Order) + Send>,
     began: Instant,
     groups: Groups,
-    /// What the ring had no room for, in order.
+    /// Messages the ring could not accept yet, in order.
     unsent: VecDeque<Vec<u8>>,
-    /// The ring was given something, and has yet to be woken.
+    /// Messages were submitted and the ring thread still has to be woken.
     has_sent: bool,
     /// When a message of each node was last delivered.
     senders: BTreeMap<NodeId, Instant>,
     strangers: Vec<Stranger>,
     clients: BTreeMap<ClientId, Client>,
-    /// The number of the last program.
+    /// The last client id assigned.
     last: u64,
-    /// The program that was last allowed to go on.
+    /// The client that was unblocked last.
     turn: ClientId,
     view: View,
     holds: BTreeMap<ClientId, Hold>,
     device: External,
     keys: Keys,
-    /// When to look next for keys that have changed.
+    /// When to poll next for changed keys.
     look_at: Option<Instant>,
     question: Option<Question>,
-    /// The ring's last state, until it reports something.
+    /// Cached ring status; invalidated by any ring event.
     recent: Option<(Instant, Arc<Status>)>,
-    /// Programs that have got an answer and may have sent the next request.
+    /// Clients that received a response and may have another request buffered.
     woken: Vec<ClientId>,
 }
 
@@ -181,7 +181,7 @@ impl Server {
         })
     }
 
-    /// The thread's loop. The server is not locked while it waits.
+    /// The event loop. The server lock is not held while polling.
     pub(crate) fn run(server: &Mutex<Server>) {
         let mut ready = Vec::new();
         loop {
@@ -190,7 +190,7 @@ impl Server {
             let watch = locked.watch();
             let ring = std::mem::take(&mut locked.has_sent).then(|| locked.ring.wait().clone());
             drop(locked);
-            // The ring's thread may take this processor, and should find the server unlocked.
+            // Wake the ring after unlocking, because its thread may preempt this one.
             ring.inspect(Transport::wake);
             ready = watch.wait();
         }
@@ -232,8 +232,8 @@ impl Server {
         self.flush();
     }
 
-    /// Writes a program's message to its receivers on the caller's thread, without waiting for them. Returns
-    /// the message if earlier events have yet to be handled or written, or too many may receive it.
+    /// Fast path: writes a client message to its receivers on the calling thread, without blocking. Returns
+    /// the message if earlier events are still pending or there may be too many receivers.
     pub(crate) fn pass_at_once(&mut self, delivered: Delivered) -> Option<Delivered> {
         let receivers = self.clients.values().filter(|c| c.library == Library::Cpg).count();
         let is_waiting = self.clients.values().any(|client| client.backlog() > 0);
@@ -252,7 +252,7 @@ impl Server {
         None
     }
 
-    /// The time for the machines.
+    /// The current time for the state machines.
     fn now(&self) -> membership_base::Instant {
         let nanos = self.began.elapsed().as_nanos();
         membership_base::Instant(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -267,13 +267,13 @@ impl Server {
         let others = [self.look_at, self.question.as_ref().map(Question::until), read, check];
         let greeting = self.strangers.first().map(|stranger| until(stranger.since + GREETING));
         let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
-        // Rounded up, so that it is time when this is over.
+        // Round up, so that the deadline has passed when poll returns.
         all.min().map_or(PollTimeout::NONE, |left| {
             PollTimeout::try_from(left + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
         })
     }
 
-    /// What to wait for.
+    /// Builds the poll set.
     fn watch(&mut self) -> Watch {
         let timeout = if self.inbox.sleeps() { self.timeout() } else { PollTimeout::ZERO };
         let (read, write) = (PollFlags::POLLIN, PollFlags::POLLOUT);
@@ -305,7 +305,7 @@ impl Server {
         self.strangers.push(Stranger { stream, peer, input: Input::default(), since });
     }
 
-    /// A new connection says what it is for.
+    /// Handles the hello on a new connection.
     fn greet(&mut self, at: usize) {
         let stranger = &mut self.strangers[at];
         let goes_on = stranger.input.read(&stranger.stream).unwrap_or(false);
@@ -333,7 +333,7 @@ impl Server {
                 }
             }
             Some(Hello::Events { .. }) => refuse(&stream, CS::NotSupported),
-            // It has hung up, or speaks something else.
+            // The peer disconnected or uses another protocol.
             None => {}
         }
     }
@@ -356,7 +356,7 @@ impl Server {
         self.look_soon();
     }
 
-    /// A program is gone, or is given up.
+    /// Removes a client that disconnected or is being dropped.
     fn part(&mut self, id: ClientId) {
         if self.clients.remove(&id).is_none() {
             return;
@@ -381,7 +381,7 @@ impl Server {
         }
     }
 
-    /// A program has sent something, or has closed its connection.
+    /// Reads from a client that sent data or closed its connection.
     fn hear(&mut self, id: ClientId) {
         let Some(client) = self.clients.get_mut(&id).filter(|client| client.is_heard()) else {
             return;
@@ -401,7 +401,7 @@ impl Server {
         }
     }
 
-    /// Handles what a program has sent. The ring gets its messages together.
+    /// Processes a client's input, batching its messages for the ring.
     fn process(&mut self, id: ClientId) {
         self.take_input(id);
         self.carry_out();
@@ -442,7 +442,7 @@ impl Server {
         }
     }
 
-    /// Programs that had to wait go on, one after the other.
+    /// Resumes blocked clients in round-robin order.
     fn unblock(&mut self) {
         let blocked = |(id, client): (&ClientId, &Client)| client.is_blocked.then_some(*id);
         let mut waiting: Vec<ClientId> = self.clients.iter().filter_map(blocked).collect();
@@ -460,7 +460,7 @@ impl Server {
         }
     }
 
-    /// Handles what the ring and others have reported.
+    /// Handles queued events from the ring and other threads.
     fn take_events(&mut self) {
         let mut bytes = 0;
         while bytes < ROUND
@@ -542,7 +542,7 @@ impl Server {
         self.conclude();
     }
 
-    /// Carries out what the groups want.
+    /// Executes the effects of the group state machine.
     fn carry_out(&mut self) {
         let has_room = self.unsent.is_empty();
         while let Some(effect) = self.groups.poll_effect() {
@@ -593,7 +593,7 @@ impl Server {
         }
     }
 
-    /// Gives the ring what it has room for.
+    /// Submits as many queued messages as the ring accepts.
     fn send_rest(&mut self) {
         if self.unsent.is_empty() {
             return;
@@ -601,17 +601,17 @@ impl Server {
         let is_single = self.unsent.len() == 1 && self.unsent[0].len() <= SINGLE_MAX;
         let ring = self.ring.wait();
         if ring.submit_to_groups(&mut self.unsent) == Err(SubmitError::Stopped) {
-            // It has ended, and the daemon with it.
+            // The ring has stopped, so the daemon is exiting.
             self.unsent.clear();
         }
-        // A stream keeps the ring busy while this thread does the rest.
+        // When streaming, wake the ring now so that it runs in parallel with this thread.
         self.has_sent = is_single && self.inbox.is_empty();
         if !self.has_sent {
             ring.wake();
         }
     }
 
-    /// Writes what programs can take.
+    /// Writes pending output to clients without blocking.
     fn flush(&mut self) {
         let now = self.now();
         let (mut closed, mut full) = (Vec::new(), Vec::new());

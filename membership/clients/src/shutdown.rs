@@ -1,24 +1,24 @@
-//! Programs are asked before the daemon ends.
+//! Asks clients to approve a daemon shutdown.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use membership_cpg::ClientId;
 
-/// How long they may take to answer.
+/// Timeout for client replies.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// `COROSYNC_CFG_SHUTDOWN_FLAG_REGARDLESS`: the daemon ends whatever they say.
+/// `COROSYNC_CFG_SHUTDOWN_FLAG_REGARDLESS`: shut down even if a client objects.
 pub(crate) const REGARDLESS: u32 = 1;
-/// `COROSYNC_CFG_SHUTDOWN_FLAG_IMMEDIATE`: nobody is asked.
+/// `COROSYNC_CFG_SHUTDOWN_FLAG_IMMEDIATE`: shut down without asking clients.
 pub(crate) const IMMEDIATE: u32 = 2;
 
-/// The question whether the daemon may end.
+/// A pending shutdown request.
 pub(crate) struct Question {
-    /// Who wants it to.
+    /// The client that requested the shutdown.
     pub(crate) asker: ClientId,
     flags: u32,
     until: Instant,
-    /// Who has been asked, and the answers.
+    /// The clients consulted and their replies.
     answers: BTreeMap<ClientId, Option<bool>>,
 }
 
@@ -48,12 +48,12 @@ impl Question {
         }
     }
 
-    /// A program no longer cares.
+    /// Stops waiting for this client.
     pub(crate) fn gone(&mut self, client: ClientId) {
         self.answers.remove(&client);
     }
 
-    /// Whether the daemon may end, once that is known. Who does not answer in time objects.
+    /// Whether the daemon may shut down, once decided. A timeout counts as a veto.
     pub(crate) fn verdict(&self, now: Instant) -> Option<bool> {
         let is_open = self.answers.values().any(Option::is_none) && now < self.until;
         let agreed = || self.answers.values().all(|answer| *answer == Some(true));

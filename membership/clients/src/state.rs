@@ -1,11 +1,11 @@
-//! The ring's state in the words of the libraries.
+//! Converts the ring status to the client libraries' types.
 
 use membership_api::{Link, Node, State};
 use membership_base::NodeId;
 use membership_transport::Status;
 
-/// `VOTEQUORUM_INFO_*`, by the names that the vote counter gives them. A quorum device of the daemon
-/// counts as one that is registered and alive.
+/// `VOTEQUORUM_INFO_*` bits by the vote counter's flag names. The built-in quorum device is reported as
+/// registered and alive.
 const FLAGS: [(&str, u32); 7] = [
     ("2Node", 1),
     ("Quorate", 2),

@@ -1,4 +1,4 @@
-//! Both directions of a connection, without waiting.
+//! Non-blocking input and output buffers for a connection.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -8,23 +8,23 @@ use std::sync::Arc;
 use membership_api::MESSAGE_MAX;
 use membership_api::frame::{self, HEAD, Kind};
 
-/// How much is read at once, unless a message is larger.
+/// Default read size, unless a message is larger.
 const READ: usize = 64 << 10;
-/// How much is read at once after a read has filled the buffer.
+/// Read size after a read has filled the buffer.
 const READ_MORE: usize = 256 << 10;
-/// Room that a program keeps which has sent large messages.
+/// Buffer capacity retained after large messages.
 const KEPT: usize = 2 << 20;
-/// How much of what a program has sent becomes one message of the ring, unless a single one is larger.
+/// Maximum client bytes batched into one ring message, unless a single message is larger.
 const BATCH_MAX: usize = 60_000;
-/// A program that sends so many messages between two reads does not wait for answers.
+/// A client that sends this many messages between two reads is considered to be streaming.
 const STREAM: usize = 8;
-/// Parts that are written at once.
+/// Maximum number of buffers per vectored write.
 const PARTS: usize = 64;
 
-/// What waits to be written.
+/// Output queue.
 #[derive(Default)]
 pub(crate) struct Outgoing {
-    /// Each with the place from which it is still to be written.
+    /// Each buffer with the offset of its first unwritten byte.
     parts: VecDeque<(Arc<Vec<u8>>, usize)>,
     bytes: usize,
 }
@@ -43,7 +43,7 @@ impl Outgoing {
         self.parts.is_empty()
     }
 
-    /// Writes what the connection takes now.
+    /// Writes as much as the socket accepts.
     pub(crate) fn flush(&mut self, mut stream: &UnixStream) -> io::Result<()> {
         while !self.parts.is_empty() {
             let parts: Vec<IoSlice<'_>> = self
@@ -76,41 +76,41 @@ impl Outgoing {
     }
 }
 
-/// What has been read.
+/// Input buffer.
 #[derive(Default)]
 pub(crate) struct Input {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
-    /// Nothing more is to be read ahead until something has been taken.
+    /// Read-ahead is suspended until some input is consumed.
     pub(crate) is_full: bool,
 }
 
-/// What comes next in it.
+/// The next item in the input buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Nothing that is complete.
+    /// No complete frame.
     Nothing,
-    /// This many bytes are frames with messages.
+    /// Message frames of this total size.
     Messages(usize),
-    /// A frame of this many bytes has words of this length.
+    /// A control frame: total size and payload length.
     Words(usize, usize),
-    /// Something that makes no sense.
+    /// Malformed input.
     Nonsense,
 }
 
 impl Input {
-    /// Reads what is there. Returns false at its end.
+    /// Reads the available data. Returns false at EOF.
     pub(crate) fn read(&mut self, stream: &UnixStream) -> io::Result<bool> {
         self.make_room();
         self.read_until(stream, self.bytes.len())
     }
 
-    /// Reads on while what is here has to wait: all of the next frame but its last byte.
+    /// Reads ahead while the buffered input is blocked: all of the next frame except its last byte.
     ///
-    /// A program cannot read its own messages while it writes one that is too large for the connection,
-    /// and that may be what all are waiting for. So it is allowed to finish. The byte that remains tells
-    /// its library not to begin another one.
+    /// A client cannot read its own messages while it writes one that exceeds the socket buffer, which could
+    /// deadlock the group. Reading ahead lets the write finish. The unread byte signals the library not to
+    /// start another message.
     pub(crate) fn read_ahead(&mut self, stream: &UnixStream) {
         let mut rest = &self.bytes[self.start..self.end];
         while let Ok(Some((.., whole))) = frame::first(rest, MESSAGE_MAX) {
@@ -119,7 +119,7 @@ impl Input {
         let missing = (next_size(rest) - 1).saturating_sub(rest.len());
         let until = self.end + missing;
         self.bytes.resize(until.max(self.bytes.len()), 0);
-        // If the connection has ended, the next ordinary read says so.
+        // EOF is reported by the next regular read.
         self.is_full = missing == 0 || !self.read_until(stream, until).unwrap_or(false);
     }
 
@@ -148,7 +148,7 @@ impl Input {
             self.bytes.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
         }
-        // All of a large message has to fit; more is only used if there is more to read.
+        // A large message must fit entirely; otherwise grow only if there is more to read.
         let size = least.max(next_size(&self.bytes[..self.end]));
         if size > self.bytes.len() {
             self.bytes.resize(size, 0);
@@ -176,7 +176,7 @@ impl Input {
         }
     }
 
-    /// Whether the last read has brought many messages, but few bytes.
+    /// Whether the last read returned many messages but few bytes.
     pub(crate) fn is_short_stream(&self) -> bool {
         let mut rest = &self.bytes[self.start..self.end];
         let mut skip_message = || match frame::first(rest, MESSAGE_MAX) {
@@ -200,7 +200,7 @@ impl Input {
     }
 }
 
-/// The size of the frame that begins there, as far as it is known and allowed.
+/// Size of the first frame in `bytes`, if known and within the limit.
 fn next_size(bytes: &[u8]) -> usize {
     frame::size(bytes).unwrap_or(HEAD).min(HEAD + MESSAGE_MAX)
 }

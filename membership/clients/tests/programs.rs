@@ -1,4 +1,4 @@
-//! A program with Corosync's libraries, on a cluster of one node.
+//! Tests a client of the Corosync libraries against a single-node cluster.
 
 #![allow(clippy::unwrap_used)]
 
@@ -81,7 +81,7 @@ fn told() -> Vec<String> {
 
 extern "C" fn deliver(_: u64, _: *const Name, node: u32, pid: u32, text: *const u8, size: usize) {
     assert_eq!((node, pid, text.addr() % 8), (1, std::process::id(), 0));
-    // SAFETY: the library says that there are so many bytes.
+    // SAFETY: the library guarantees that `text` points to `size` bytes.
     let text = unsafe { std::slice::from_raw_parts(text, size) };
     tell(match size {
         0..=100 => String::from_utf8_lossy(text).into_owned(),
@@ -107,8 +107,8 @@ extern "C" fn notify(_: u64, quorate: u32, _: u64, count: u32, members: *const u
     tell(format!("quorate {quorate}: {count} with {}", unsafe { *members }));
 }
 
-/// Waits for one event that has a callback. A process that joins before the first ring has formed is also sent that
-/// ring. This program has no callback for it, but as in Corosync it counts as the one event of a dispatch.
+/// Waits for one event that has a callback. A process that joins before the first ring has formed also
+/// receives that ring. This client has no callback for it, but as in Corosync it still consumes one dispatch.
 fn next_callback(handle: u64) -> Vec<String> {
     let dispatch = |_| {
         // SAFETY: the function takes no pointers.

@@ -1,19 +1,16 @@
-//! How the members of a view change their configuration together, or not at all.
+//! Atomic configuration changes across the members of a view.
 //!
-//! One member proposes to load the configuration again. At that point of the total order, every
-//! member checks its own file. Each then tells the others whether it is ready. Once the last of
-//! these answers is delivered, all members know the same: if everyone is ready, all of them adopt
-//! the new configuration, at the same point of the order; otherwise nobody does. The answers name
-//! the reasons.
+//! One member proposes a reload. When the proposal is delivered, every member validates its own file and
+//! broadcasts whether it is ready, or why not. Once the last reply is delivered, either all members adopt the
+//! new configuration at the same point in the total order, or none does.
 //!
-//! A change of the membership ends it. If the membership changes while the last answer is being
-//! delivered, some members may have adopted the configuration and others not. The driver allows only
-//! changes for which that is safe: no two partitions can be quorate, one by the old rules and one by
-//! the new ones.
+//! A membership change aborts the agreement. If it happens while the last reply is being delivered, only some
+//! members may have adopted the configuration. The driver allows only changes for which this is safe: no two
+//! partitions can be quorate, one under the old rules and one under the new.
 //!
-//! A node that was away during a change comes back with an old file. All members of a view learn the
-//! [`Standing`] of each other's configuration. If they differ, one member proposes its own to the
-//! others ([`compare`]), which must not count on having quorum before they have adopted it.
+//! A node that missed a change rejoins with an old file. The members of a view exchange the [`Standing`] of
+//! their configurations. If these differ, one member proposes its own to the others ([`compare`]), which must
+//! not assume quorum until they have adopted it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,12 +21,12 @@ use serde::{Deserialize, Serialize};
 use crate::changes::Settings;
 use crate::config::Config;
 
-/// How long a member may take to check its file.
+/// Timeout for a member to validate its file.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
 
-/// Why a proposal is refused while another one is in progress.
+/// Error for a proposal made while another is in progress.
 pub const BUSY: &str = "another change of the configuration is in progress; try again";
-/// Why a proposal is refused when a new view ends it.
+/// Error for a proposal aborted by a new view.
 pub const OVERTAKEN: &str = "the membership changed before all members had agreed; try again";
 
 /// Identifies a configuration.
@@ -42,7 +39,7 @@ pub fn identity(settings: &Settings) -> Identity {
     *digest.as_ref().first_chunk().expect("a digest has 32 bytes")
 }
 
-/// Identifies the part of these settings that decides how votes are counted.
+/// Identifies the settings that affect vote counting.
 pub fn identity_of_votes(settings: &Settings) -> Identity {
     let names = ["quorum.", "quorum_votes of node ", "votes_only of node ", "nodeid of node "];
     let counts = |name: &str| names.iter().any(|start| name.starts_with(start));
@@ -51,8 +48,8 @@ pub fn identity_of_votes(settings: &Settings) -> Identity {
 }
 
 impl Config {
-    /// Identifies the quorum device with all its settings, except for its votes: with `algorithm: lms`
-    /// they change with the nodes.
+    /// Identifies the quorum device settings, excluding its votes, which depend on the node count with
+    /// `algorithm: lms`.
     pub fn device_identity(&self) -> Option<u64> {
         self.quorum.device.as_ref()?;
         let mut settings = self.shared_settings();
@@ -62,25 +59,24 @@ impl Config {
     }
 }
 
-/// What the members of a view tell each other about their configurations.
+/// The configuration summary that the members of a view exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Which one it is.
     pub identity: Identity,
-    /// The part of it that decides how votes are counted.
+    /// Identity of the settings that affect vote counting.
     pub votes: Identity,
-    /// The id of the last view with quorum in which it was in force, or more if it was changed there.
+    /// Id of the last quorate view in which this configuration was effective; higher if it was changed in
+    /// that view.
     ///
-    /// View ids grow, and two majorities share a node. So a configuration that was abandoned before a
-    /// majority had adopted it has a lower generation than what a majority did afterwards.
+    /// View ids increase and any two majorities intersect. A configuration abandoned before a majority
+    /// adopted it therefore has a lower generation than any later majority's.
     pub generation: u64,
 }
 
 impl Standing {
-    /// The length of its encoding.
+    /// Encoded length in bytes.
     pub const LEN: usize = 24;
 
-    /// Encodes it for the other members.
     pub fn encode(self) -> [u8; Standing::LEN] {
         let mut bytes = [0; Standing::LEN];
         bytes[..8].copy_from_slice(&self.identity);
@@ -89,39 +85,37 @@ impl Standing {
         bytes
     }
 
-    /// Decodes it.
     pub fn decode(bytes: [u8; Standing::LEN]) -> Standing {
         let part = |at: usize| std::array::from_fn(|n| bytes[at + n]);
         Standing { identity: part(0), votes: part(8), generation: u64::from_le_bytes(part(16)) }
     }
 }
 
-/// What the standings of a view's members mean for one of them.
+/// One member's result of comparing the standings in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The member whose configuration is in force.
+    /// The member with the effective configuration.
     pub reference: NodeId,
-    /// What that member said about it.
+    /// The reference member's standing.
     pub valid: Standing,
-    /// The generation of the configuration in force.
+    /// Generation of the effective configuration.
     pub generation: u64,
-    /// Whether this member has the configuration in force.
+    /// Whether this member has the effective configuration.
     pub in_force: bool,
-    /// Whether this member counts votes in another way than the configuration in force.
+    /// Whether this member counts votes differently from the effective configuration.
     pub outdated: bool,
-    /// Whether this member adopted its configuration after it had sent its standing. Then it counts
-    /// votes by what it knows itself: what the members have told each other is from before.
+    /// Whether this member adopted its configuration after sending its standing. If so, the exchanged
+    /// standings are stale and it counts votes by its own configuration.
     pub newer: bool,
 }
 
-/// Compares the configurations of the members of the view with this id. In force is that of a member
-/// that was in a partition with quorum; then the one with the highest generation; then that of the
-/// first member.
+/// Compares the configurations of a view's members. The effective one is chosen by preferring a member from a
+/// quorate partition, then the highest generation, then the first member.
 ///
-/// `mine` is the standing of the member `me` at present. Standings are collected while the ring is
-/// formed, so all members of a partition may have adopted another configuration since. If that
-/// partition had quorum, this is the one in force, and from now on it ranks above what the other
-/// members take to be in force. They learn it with the next view, which has to follow at once.
+/// `mine` is the current standing of `me`. Standings are collected during ring formation, so a partition may
+/// have adopted another configuration since. If that partition was quorate, its configuration is the
+/// effective one and from now on outranks the one the other members chose. They learn of it in the next view,
+/// which must follow immediately.
 pub fn compare(
     view: u64,
     me: NodeId,
@@ -145,23 +139,22 @@ pub fn compare(
     })
 }
 
-/// What is proposed.
+/// A proposed configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The new settings that all members have in common.
+    /// The new cluster-wide settings.
     pub settings: Settings,
-    /// The text of the new file, if the members are to replace theirs with it. Otherwise each
-    /// already has the new file.
+    /// The new file contents, if members must replace their files. Otherwise each already has the new file.
     pub text: Option<String>,
-    /// The new content of the key file, with the same meaning.
+    /// Likewise for the key file.
     pub key: Option<Secret>,
-    /// The proposer's configuration is in force already, and `text` is its file.
+    /// The proposer's configuration is already effective, and `text` is its file.
     pub aligns: bool,
     /// See [`Standing::generation`].
     pub generation: u64,
 }
 
-/// Bytes that are not shown in logs.
+/// Bytes that are redacted in logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(pub Vec<u8>);
 
@@ -174,23 +167,21 @@ impl std::fmt::Debug for Secret {
 /// An ordered message of the agreement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// Every member is to check whether it can adopt this configuration.
+    /// Asks every member to check whether it can adopt this configuration.
     Propose {
-        /// The view in which it is proposed.
         view: u64,
-        /// The configuration.
         proposal: Box<Proposal>,
     },
-    /// The sender's answer.
+    /// A member's reply to a proposal.
     Checked {
-        /// The view in which it was asked.
+        /// The view of the proposal.
         view: u64,
-        /// Why it cannot adopt the configuration; `None` if it is ready to.
+        /// Why the sender cannot adopt the configuration; `None` if it is ready.
         problem: Option<String>,
     },
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Broadcast this.
@@ -204,41 +195,40 @@ pub enum Effect {
         /// The membership has changed, so other nodes may have adopted it.
         in_doubt: bool,
     },
-    /// The result of this node's own proposal: the reasons, if it was refused.
+    /// The result of this node's own proposal, with the reasons if it was rejected.
     Answer(Result<(), Vec<Problem>>),
 }
 
-/// Why a configuration is not adopted.
+/// A reason for rejecting a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The member that has it; `None` if it concerns all.
+    /// The affected member; `None` if it applies to all.
     pub node: Option<NodeId>,
-    /// The reason.
     pub text: String,
 }
 
 struct UnderWay {
     proposer: NodeId,
     answers: BTreeMap<NodeId, Option<String>>,
-    /// Until when this node has to answer; `None` once it has.
+    /// Deadline for this node's reply; `None` once sent.
     until: Option<Instant>,
 }
 
-/// One member's part in agreements, of which there is one at a time.
+/// One member's state machine. At most one agreement runs at a time.
 pub struct Agreement {
     me: NodeId,
     view: u64,
     members: Vec<NodeId>,
-    /// Counts proposals, so that a late result of an earlier check is not taken for a new one.
+    /// Proposal counter, used to discard late results of earlier checks.
     number: u64,
-    /// Whether the local node has proposed something that is not decided.
+    /// Whether a local proposal is pending.
     proposing: bool,
     under_way: Option<UnderWay>,
     effects: VecDeque<Effect>,
 }
 
 impl Agreement {
-    /// A member that has not seen a view yet.
+    /// Creates the state machine, without a view.
     pub fn new(me: NodeId) -> Agreement {
         Agreement {
             me,
@@ -251,7 +241,6 @@ impl Agreement {
         }
     }
 
-    /// The next thing to do.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -274,7 +263,7 @@ impl Agreement {
         true
     }
 
-    /// A new view, which ends whatever is in progress.
+    /// Installs a new view, aborting any agreement in progress.
     pub fn view(&mut self, id: u64, members: &[NodeId]) {
         (self.view, self.members) = (id, members.to_vec());
         if self.under_way.take().is_some() {
@@ -285,7 +274,7 @@ impl Agreement {
         }
     }
 
-    /// A message at its place in the order.
+    /// Handles a message delivered in total order.
     pub fn delivered(&mut self, now: Instant, sender: NodeId, message: Message) {
         match message {
             Message::Propose { view, .. } if view != self.view => {}
@@ -312,7 +301,7 @@ impl Agreement {
         }
     }
 
-    /// The result of [`Effect::Check`] with this number. Returns whether it still matters.
+    /// Reports the result of the [`Effect::Check`] with this number. Returns false if it is stale.
     pub fn checked(&mut self, number: u64, problem: Option<String>) -> bool {
         let Some(under_way) = self.under_way.as_mut().filter(|_| number == self.number) else {
             return false;

@@ -1,4 +1,4 @@
-//! What differs between two configurations, and whether a running cluster can make that change.
+//! Configuration diffs, and whether a running cluster can apply them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,32 +10,25 @@ use crate::config::Config;
 /// Settings by name, as in `totem.token` or `ring0_addr of node 3`.
 pub type Settings = BTreeMap<String, String>;
 
-/// One change that a running cluster can make.
+/// A change that a running cluster can apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A new node.
+    /// A node was added.
     Added {
-        /// Its id.
         node: NodeId,
-        /// Its name.
         name: String,
     },
-    /// A node is no longer part of the cluster.
+    /// A node was removed.
     Removed {
-        /// Its id.
         node: NodeId,
-        /// Its name.
         name: String,
     },
-    /// The key file has another content.
+    /// The key file changed.
     Key,
-    /// A setting that all nodes have in common.
+    /// A cluster-wide setting changed.
     Set {
-        /// The setting.
         name: String,
-        /// Its value until now, if it had one.
         from: Option<String>,
-        /// Its new value, if it has one.
         to: Option<String>,
     },
 }
@@ -58,13 +51,11 @@ impl fmt::Display for Change {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} cannot be changed while the cluster is running: {why}")]
 pub struct Fixed {
-    /// The setting.
     pub name: String,
-    /// The reason.
     pub why: &'static str,
 }
 
-/// Settings that a running daemon keeps, and why.
+/// Settings that cannot change at run time, with the reason.
 const FIXED: [(&str, &str); 5] = [
     ("totem.cluster_name", "it identifies the cluster's messages"),
     ("totem.transport", "the daemon selects it when it starts"),
@@ -73,12 +64,12 @@ const FIXED: [(&str, &str); 5] = [
     ("quorum.provider", "it decides how the whole cluster counts votes"),
 ];
 
-/// Settings in these sections that each node has for itself.
+/// Node-local settings within the shared sections.
 const OWN: [&str; 3] = ["totem.keyfile", "totem.nodeid", "totem.version"];
 
 impl Config {
-    /// The settings that have to be the same on all nodes: those of `totem`, `nodelist` and
-    /// `quorum`, whatever their order in the file.
+    /// The settings that must match on all nodes: `totem`, `nodelist` and `quorum`, regardless of their order
+    /// in the file.
     pub fn shared_settings(&self) -> Settings {
         let entries = self.cmap.iter().filter_map(|entry| {
             let key = entry.key.as_str();
@@ -96,8 +87,8 @@ impl Config {
         entries.collect()
     }
 
-    /// The settings of this host that differ in `new`, and that a daemon only uses when it starts. They do
-    /// not concern the other nodes, so the rest of the reload goes ahead.
+    /// Host-local settings that differ in `new` and only take effect at daemon startup. They do not affect
+    /// other nodes, so the rest of the reload proceeds.
     pub fn changes_for_restart(&self, new: &Config) -> Vec<&'static str> {
         let all = [
             ("system.sched_rr", self.sched_rr != new.sched_rr),
@@ -109,10 +100,10 @@ impl Config {
     }
 }
 
-/// What changes for the cluster if `new` replaces `running` on the node `me`.
+/// The cluster-wide changes if `new` replaces `running` on node `me`.
 ///
 /// # Errors
-/// All changes for which the daemons have to be restarted.
+/// All changes that require a daemon restart.
 pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>, Vec<Fixed>> {
     let name = |config: &Config, id| config.node_name(id).unwrap_or_default().to_owned();
     let mut fixed = Vec::new();
@@ -152,7 +143,7 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
     if fixed.is_empty() { Ok(found) } else { Err(fixed) }
 }
 
-/// The settings that are not the same in both, with their values.
+/// The settings that differ, with both values.
 pub fn differences(
     one: &Settings,
     other: &Settings,

@@ -6,12 +6,10 @@ use crate::keys;
 use crate::tree::{Entry, Section};
 use crate::value::CmapValue;
 
-/// One key of the flat map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CmapEntry {
     /// For example `nodelist.node.0.ring0_addr`.
     pub key: String,
-    /// Its value.
     pub value: CmapValue,
 }
 
@@ -70,7 +68,7 @@ fn walk(section: &Section, path: &str, prefix: &str, out: &mut Vec<CmapEntry>) {
 
 fn value_of(path: &str, entry: &Entry) -> CmapValue {
     keys::find(path, &entry.key)
-        // Corosync does not know these keys, so `corosync-qdevice` asks for text, even for a port.
+        // Corosync does not know these keys, so `corosync-qdevice` reads them as strings, even the port.
         .filter(|_| !path.starts_with("quorum.device."))
         .and_then(|k| k.kind.read(&entry.value).ok())
         .unwrap_or_else(|| CmapValue::Text(entry.value.clone()))

@@ -15,7 +15,7 @@ use crate::nodes::{self, Node};
 use crate::tree::{self, ConfErrors, Findings, Section, Warning};
 use crate::values::Values;
 
-/// The port of link 0 when the file names none; link *n* has this plus *n*.
+/// Default port of link 0; link *n* uses this plus *n*.
 const PORT: u16 = 5405;
 
 /// The configured transport. It is always UDP unicast here; the value is kept for tools.
@@ -26,7 +26,7 @@ pub enum Transport {
     Knet,
     /// One link, unicast.
     Udpu,
-    /// Multicast in the original; unicast here.
+    /// Multicast in Corosync; unicast here.
     Udp,
 }
 
@@ -35,44 +35,34 @@ pub enum Transport {
 pub struct TotemConfig {
     /// `cluster_name`, empty if not given.
     pub cluster_name: String,
-    /// `transport`.
     pub transport: Transport,
-    /// `ip_version`; `None` lets the addresses decide.
+    /// `ip_version`; if `None`, inferred from the addresses.
     pub ip_version: Option<String>,
-    /// `link_mode`, else what `rrp_mode` says, else `passive`.
+    /// `link_mode`, falling back to `rrp_mode`, then `passive`.
     pub link_mode: String,
     /// False only if the file explicitly disables encryption.
     pub encrypted: bool,
     /// `keyfile`; `None` is the default path.
     pub keyfile: Option<String>,
-    /// Time to loss of the token, with `token_coefficient` for each node above two.
+    /// Token timeout, including `token_coefficient` for each node above two.
     pub token: Duration,
-    /// How long a missing node may take to return before it is fenced, if nothing shows earlier that
-    /// it is down: as long as the token timeout, or no time with `detection: fast` and no `token`.
+    /// Grace period before a missing node is fenced, unless it is known to be down earlier. Equals the token
+    /// timeout, or zero with `detection: fast` and no `token`.
     pub patience: Duration,
-    /// `token_retransmit`, if given.
     pub token_retransmit: Option<Duration>,
-    /// `hold`, if given.
     pub hold: Option<Duration>,
-    /// `join`, if given.
     pub join: Option<Duration>,
-    /// `consensus`, if given.
     pub consensus: Option<Duration>,
     /// `window_size`, if given.
     pub window: Option<u32>,
-    /// `max_messages`, if given.
     pub max_messages: Option<u32>,
-    /// `netmtu`: largest IP packet to send, where the network takes it.
+    /// `netmtu`: the largest IP packet to send, if the path supports it.
     pub netmtu: u32,
-    /// `heartbeat_interval`, if given.
     pub heartbeat_interval: Option<Duration>,
-    /// `heartbeat_suspect`, if given.
     pub heartbeat_suspect: Option<Duration>,
-    /// `heartbeat_suspect_max`, if given.
     pub heartbeat_suspect_max: Option<Duration>,
-    /// `heartbeat_confirm`, if given.
     pub heartbeat_confirm: Option<Duration>,
-    /// Port by link number, for links whose `interface {}` names one.
+    /// Port by link number, where `interface {}` sets one.
     pub ports: BTreeMap<u8, u16>,
     /// `knet_link_priority` by link number, where given.
     pub link_priority: BTreeMap<u8, u8>,
@@ -81,22 +71,19 @@ pub struct TotemConfig {
 /// `quorum {}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quorum {
-    /// Whether a provider is named; without one every partition is quorate.
+    /// Whether a provider is set; without one every partition is quorate.
     pub enabled: bool,
     /// `expected_votes`; without it the sum of the nodes' votes.
     pub expected_votes: Option<u32>,
-    /// `two_node`.
     pub two_node: bool,
-    /// `wait_for_all`; on with `two_node` unless the file says 0. On with `last_man_standing` and
-    /// `allow_downscale` as well, because without it two partitions can be quorate.
+    /// `wait_for_all`. Defaults to on with `two_node`. Also on with `last_man_standing` and
+    /// `allow_downscale`, where two partitions could otherwise be quorate.
     pub wait_for_all: bool,
     /// `auto_tie_breaker`, and `auto_tie_breaker_node`.
     pub auto_tie_breaker: Option<TieBreaker>,
-    /// `last_man_standing`.
     pub last_man_standing: bool,
     /// `allow_downscale`, if `expected_votes` leaves room for it.
     pub allow_downscale: bool,
-    /// `last_man_standing_window`.
     pub last_man_standing_window: Duration,
     /// `device {}`: the witness.
     pub device: Option<Device>,
@@ -111,7 +98,7 @@ pub struct Watchdog {
     pub timeout_s: Option<u32>,
 }
 
-/// The whole file.
+/// A parsed `corosync.conf`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// `totem {}`.
@@ -124,24 +111,23 @@ pub struct Config {
     pub logging: Logging,
     /// `system { sched_rr }`: real-time priority for the ring's thread.
     pub sched_rr: bool,
-    /// `system { priority }`: the niceness of the ring's thread, if it has no real-time priority.
+    /// `system { priority }`: nice value of the ring thread when it has no real-time priority.
     pub nice: Option<i8>,
     /// `resources {}`.
     pub watchdog: Watchdog,
     /// All keys of the file, sorted.
     pub cmap: Vec<CmapEntry>,
-    /// Problems that do not prevent the start.
+    /// Problems that do not prevent startup.
     pub warnings: Vec<Warning>,
 }
 
 impl Config {
-    /// The port of a link.
     pub fn port(&self, link: u8) -> u16 {
         self.totem.ports.get(&link).copied().unwrap_or(PORT + u16::from(link))
     }
 
-    /// The votes of all configured nodes together, or `expected_votes` if given. With a quorum
-    /// device it is never less than all votes that there are.
+    /// `expected_votes` if set, otherwise the sum of all nodes' votes. With a quorum device, never less than
+    /// the total of all votes.
     pub fn expected_votes(&self) -> u32 {
         let sum = self.nodes.iter().fold(0, |acc: u32, n| acc.saturating_add(n.votes));
         let expected = self.quorum.expected_votes;
@@ -151,19 +137,18 @@ impl Config {
         }
     }
 
-    /// The node of this id.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.iter().find(|n| n.id == id)
     }
 
-    /// What tools call the nodes.
+    /// Node names as shown by tools.
     pub fn names(&self) -> BTreeMap<NodeId, String> {
         let name = |id| self.node_name(id).map_or_else(|| format!("node{id}"), str::to_owned);
         self.nodes.iter().map(|n| (n.id, name(n.id))).collect()
     }
 
-    /// The nodes that have neither a name nor a host name as their first address, with that address.
-    /// They are called by their host names, which only they know.
+    /// Nodes that have no name and whose first address is not a host name, with that address. They are named
+    /// after their host names, which only they know.
     pub fn unnamed(&self) -> BTreeMap<NodeId, String> {
         let nodes = self.nodes.iter().filter(|n| n.name.is_none());
         let first = nodes.filter_map(|n| Some((n.id, n.addresses.values().next()?.clone())));
@@ -175,30 +160,30 @@ impl Config {
         self.nodes.iter().map(|n| (n.id, n.votes)).collect()
     }
 
-    /// The nodes that only vote.
+    /// The vote-only nodes.
     pub fn votes_only(&self) -> BTreeSet<NodeId> {
         self.nodes.iter().filter(|n| n.votes_only).map(|n| n.id).collect()
     }
 
-    /// What tools call a node: its name, else its first address.
+    /// A node's display name: its name, or else its first address.
     pub fn node_name(&self, id: NodeId) -> Option<&str> {
         let node = self.node(id)?;
         node.name.as_deref().or_else(|| node.addresses.values().next().map(String::as_str))
     }
 }
 
-/// Reads the text of a file that is called `corosync.conf` in messages.
+/// Parses `text`, using the file name `corosync.conf` in messages.
 ///
 /// # Errors
-/// Everything that is wrong, at once.
+/// All errors found.
 pub fn parse(text: &str) -> Result<Config, ConfErrors> {
     parse_named("corosync.conf", text)
 }
 
-/// Reads the text of the file of this name.
+/// Parses `text`, using the file name `file` in messages.
 ///
 /// # Errors
-/// Everything that is wrong, at once.
+/// All errors found.
 pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
     let mut found = Findings::new(file);
     let root = tree::read(text, &mut found);
@@ -229,7 +214,7 @@ pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
     Ok(Config { totem, nodes, quorum, logging, sched_rr, nice, watchdog, cmap, warnings })
 }
 
-/// Checks every key of a section, and of the sections in it, against the table.
+/// Recursively validates a section's keys against the key table.
 fn check_section(section: &Section, path: &str, found: &mut Findings<'_>) {
     if !keys::SECTIONS.contains(&path) {
         found.warn(section.line, path, "unknown section, ignored");
@@ -245,7 +230,7 @@ fn check_section(section: &Section, path: &str, found: &mut Findings<'_>) {
             found.warn(entry.line, &name, "unknown key, ignored");
             continue;
         };
-        // Without a value, there is none.
+        // An empty value means no watchdog.
         if name == "resources.watchdog_device" && entry.value.is_empty() {
             continue;
         }
@@ -461,8 +446,8 @@ fn read_quorum(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Quor
     quorum
 }
 
-/// Nodes that only vote cannot tell what the others have done. So which nodes have to meet before they go on
-/// is only defined where a majority of all votes decides.
+/// Vote-only nodes do not know the cluster's history. The set of nodes required to proceed is therefore only
+/// defined when quorum is a majority of all votes.
 fn check_votes_only(root: &Section, nodes: &[Node], found: &mut Findings<'_>) {
     let Some(first) = nodes.iter().find(|n| n.votes_only) else { return };
     let name = "nodelist.node.votes_only";

@@ -10,22 +10,21 @@ use crate::nodes::Node;
 use crate::tree::{Findings, Section};
 use crate::values::Values;
 
-/// The port of a witness.
+/// Default witness port.
 const PORT: u32 = 5403;
-/// Bounds that the witness has for the heartbeat interval.
+/// The witness's limits on the heartbeat interval.
 const HEARTBEAT_MIN: Duration = Duration::from_secs(1);
 const HEARTBEAT_MAX: Duration = Duration::from_secs(120);
-/// Commands that a node may run as its checks.
+/// Maximum number of heuristics commands.
 const COMMANDS_MAX: usize = 32;
 
 /// The quorum device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// `votes`, or what the algorithm needs.
+    /// `votes`, or the number the algorithm requires.
     pub votes: u32,
-    /// `timeout`.
     pub timeout: Duration,
-    /// `sync_timeout`: how long a change of the membership may wait for the witness.
+    /// `sync_timeout`: how long a membership change may wait for the witness.
     pub sync_timeout: Duration,
     /// `external`: a program such as `corosync-qdevice` connects to the witness, instead of the daemon.
     pub is_external: bool,
@@ -43,27 +42,27 @@ pub struct Device {
     pub keep_active: bool,
     /// `net.connect_timeout`.
     pub connect_timeout: Duration,
-    /// `net.force_ip_version`: 4 or 6, if the address must be of that kind.
+    /// `net.force_ip_version`: 4 or 6, if the address family is forced.
     pub ip_version: Option<u8>,
     /// `heuristics`, unless they are off.
     pub heuristics: Option<Heuristics>,
 }
 
 impl Device {
-    /// How long a vote is valid without a sign of life from the witness: `timeout`, less a fifth.
+    /// How long a vote stays valid without a heartbeat from the witness: 80% of `timeout`.
     pub fn heartbeat(&self) -> Duration {
         (self.timeout * 4 / 5).clamp(HEARTBEAT_MIN, HEARTBEAT_MAX)
     }
 }
 
-/// Commands that tell how well a node works.
+/// Commands that check a node's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heuristics {
-    /// For regular ones.
+    /// Timeout for periodic runs.
     pub timeout: Duration,
-    /// For those at a change of the membership.
+    /// Timeout for runs at a membership change.
     pub sync_timeout: Duration,
-    /// Pause between regular ones; `None` with `mode: sync`.
+    /// Interval between periodic runs; `None` with `mode: sync`.
     pub interval: Option<Duration>,
     /// `exec_NAME`: each a program and its arguments.
     pub commands: Vec<Vec<String>>,
@@ -135,8 +134,8 @@ pub(crate) fn read(
     (found.errors.len() == errors).then_some(device)
 }
 
-/// `ffsplit` decides between halves of nodes with one vote each; with `lms` the last node has to be
-/// quorate alone.
+/// `ffsplit` decides between equal halves with one vote per node; `lms` must let the last node be quorate
+/// alone.
 fn read_votes(
     v: &Values<'_>,
     algorithm: Algorithm,
@@ -228,7 +227,7 @@ fn read_heuristics(
     })
 }
 
-/// Splits a command line at its spaces; double quotation marks and backslashes protect them.
+/// Splits a command line at spaces, honouring double quotes and backslash escapes.
 fn words(text: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

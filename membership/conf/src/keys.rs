@@ -1,4 +1,4 @@
-//! All known keys of `corosync.conf`: their values, their types in cmap, and what they do here.
+//! All known `corosync.conf` keys: allowed values, cmap types and effect.
 
 mod table;
 
@@ -6,42 +6,41 @@ use crate::value::CmapValue;
 
 pub use table::KEYS;
 
-/// The values of a key.
+/// The value type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A number of milliseconds from 1.
+    /// Milliseconds, at least 1.
     Millis,
     /// A number within bounds.
     Number(u32, u32),
-    /// The same, kept in cmap as an 8-bit number.
+    /// A bounded number, stored in cmap as 8 bits.
     Byte(u8),
-    /// The same, kept in cmap as a 16-bit number.
+    /// A bounded number, stored in cmap as 16 bits.
     Port,
-    /// Any number, kept in cmap as a 64-bit number.
+    /// Any number, stored in cmap as 64 bits.
     Long,
     /// `yes`/`no`, `on`/`off`.
     Switch,
-    /// `1`/`0` (or a word), kept in cmap as an 8-bit number.
+    /// `1`/`0` (or a boolean word), stored in cmap as 8 bits.
     Flag,
-    /// Any text that is not empty.
+    /// A non-empty string.
     Text,
-    /// One of these words.
+    /// One of these keywords.
     Word(&'static [&'static str]),
 }
 
 /// One known key.
 pub struct Key {
-    /// The section that it stands in, such as `totem.interface`.
+    /// The enclosing section, such as `totem.interface`.
     pub section: &'static str,
-    /// Its name.
     pub name: &'static str,
-    /// Its value if it is not given, where that is fixed.
+    /// The default, if it is a constant.
     pub default: Option<&'static str>,
-    /// What it is for.
+    /// Description for users.
     pub about: &'static str,
-    /// Why it has no effect; `None` if it is in force.
+    /// Why the key is ignored; `None` if it has an effect.
     pub idle: Option<&'static str>,
-    /// Whether nobody needs a warning that it has no effect.
+    /// Suppresses the warning that the key is ignored.
     pub(crate) harmless: bool,
     pub(crate) kind: Kind,
 }
@@ -56,23 +55,22 @@ impl Key {
         Key { about, ..self }
     }
 
-    /// Existing files may contain it.
+    /// Marks a key that is accepted for compatibility but ignored.
     const fn idle(self, why: &'static str) -> Key {
         Key { idle: Some(why), ..self }
     }
 
-    /// For a key without effect that tools or packages write into every file, and that nobody
-    /// misses.
+    /// Suppresses the warning for an ignored, harmless key that tools or packages write into every file.
     const fn harmless(self) -> Key {
         Key { harmless: true, ..self }
     }
 
-    /// Why to warn of this value: it has no effect, and somebody may rely on it.
+    /// The warning for a value that is ignored although users may rely on it.
     pub(crate) fn warning(&self, value: &str) -> Option<&'static str> {
         self.idle.filter(|_| !self.harmless && !self.is_default(value))
     }
 
-    /// Whether this value means the same as none.
+    /// Whether this value is equivalent to omitting the key.
     fn is_default(&self, value: &str) -> bool {
         let same = |default| match self.kind {
             Kind::Switch | Kind::Flag => switch(value) == switch(default),
@@ -82,7 +80,7 @@ impl Key {
         self.default.is_some_and(same)
     }
 
-    /// The type of its values, in the words of agents' metadata.
+    /// The value type, as named in agent metadata.
     pub fn kind(&self) -> &'static str {
         match self.kind {
             Kind::Millis => "duration",
@@ -93,14 +91,13 @@ impl Key {
         }
     }
 
-    /// The unit of its values.
     pub fn unit(&self) -> Option<&'static str> {
         let is_time = matches!(self.kind, Kind::Millis | Kind::Number(1000, _))
             || self.name == "token_coefficient";
         is_time.then_some("milliseconds")
     }
 
-    /// The values to choose from, if it is that kind of key.
+    /// The allowed values of an enumerated key.
     pub fn choices(&self) -> &'static [&'static str] {
         match self.kind {
             Kind::Word(words) => words,
@@ -109,7 +106,7 @@ impl Key {
     }
 }
 
-/// Keys of `quorum.device.heuristics` that begin with this name commands.
+/// Prefix of the keys in `quorum.device.heuristics` that define commands.
 pub(crate) const COMMAND: &str = "exec_";
 
 /// Known sections.
@@ -136,7 +133,7 @@ pub(crate) const SECTIONS: &[&str] = &[
 /// Sections whose keys are not checked.
 pub(crate) const OPAQUE: &[&str] = &["resources.system", "nozzle", "service", "aisexec"];
 
-/// Sections without effect, and what that means.
+/// Ignored sections, with the consequence.
 pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
     ("resources.system", "not supported: the host's load and memory are not watched"),
     ("nozzle", "not supported: no such network interface is created"),
@@ -149,7 +146,7 @@ pub(crate) fn find(section: &str, name: &str) -> Option<&'static Key> {
 }
 
 impl Kind {
-    /// The value as in cmap; the error is what was expected, and an example.
+    /// Parses a value into its cmap form. The error holds the expected format and an example.
     pub(crate) fn read(self, value: &str) -> Result<CmapValue, (String, String)> {
         match self {
             Kind::Millis => number(value, 1, u32::MAX)
@@ -195,7 +192,7 @@ fn number(value: &str, min: u32, max: u32) -> Option<u32> {
     value.parse().ok().filter(|n| (min..=max).contains(n))
 }
 
-/// `yes`, `on`, `1`, `true` and their opposites, in any case.
+/// Parses `yes`, `on`, `1`, `true` and their opposites, case-insensitively.
 pub(crate) fn switch(value: &str) -> Option<bool> {
     match &*value.to_ascii_lowercase() {
         "yes" | "on" | "1" | "true" => Some(true),

@@ -1,28 +1,26 @@
-//! `corosync.conf`: reader with positions, typed settings, cmap view; changing it in a running
-//! cluster.
+//! `corosync.conf`: parser with line numbers, typed settings, cmap view, and online reconfiguration.
 //!
-//! The file is read as it is found in the field: sections in braces, `key: value` lines, `#`
-//! comments. A key that nobody knows is a [`Warning`]; a value that cannot be meant is a
-//! [`ConfError`] with file, line, key and remedy, and all of them are reported at once. Names,
-//! value ranges and defaults follow corosync.conf(5) and votequorum(5) where Systole has the same
-//! thing; keys of things that it does not have are accepted, with a warning that
-//! says why they have no effect.
+//! The parser accepts existing files: sections in braces, `key: value` lines, `#` comments. An unknown key is
+//! a [`Warning`]. An invalid value is a [`ConfError`] with file, line, key and remedy; all errors are
+//! reported at once. Names, ranges and defaults follow corosync.conf(5) and votequorum(5) where Systole has
+//! the same feature. Keys for other features are accepted, with a warning that explains why they have no
+//! effect.
 //!
-//! Keys of our own, all in `totem {}` and in milliseconds:
+//! Systole-specific keys, all in `totem {}`, with times in milliseconds:
 //!
 //! | key | default | meaning |
 //! |---|---|---|
-//! | `heartbeat_interval` | 50 | spacing of the heartbeats; by default up to 100 with more than 32 nodes |
-//! | `heartbeat_suspect` | 250 | shortest silence after which a node is suspected; adapts upwards |
-//! | `detection` | default | `fast`: a node that is missing is fenced at once, unless `token` is given |
-//! | `heartbeat_suspect_max` | 1000 | longest silence that adaptation may allow |
-//! | `heartbeat_confirm` | 100 | further silence, under probing, after which it is left out; if given, also with process groups |
+//! | `heartbeat_interval` | 50 | heartbeat interval; by default up to 100 with more than 32 nodes |
+//! | `heartbeat_suspect` | 250 | minimum silence before a node is suspected; adapts upwards |
+//! | `detection` | default | `fast`: fence a missing node immediately, unless `token` is set |
+//! | `heartbeat_suspect_max` | 1000 | upper limit for the adaptive timeout |
+//! | `heartbeat_confirm` | 100 | probing time before a suspect is evicted; if set, also applies with process groups |
 //!
-//! `votes_only: yes` in a `node {}` stands for a node without a resource manager, where others run Corosync
+//! `votes_only: yes` in a `node {}` marks a node without a resource manager, like one that runs Corosync
 //! without Pacemaker.
 //!
-//! Encryption is on unless the file switches it off in words: `crypto_cipher: none` (with
-//! `crypto_hash` absent or `none`), or `secauth: off` without `crypto_*` keys.
+//! Encryption is on unless explicitly disabled: `crypto_cipher: none` (with `crypto_hash` absent or `none`),
+//! or `secauth: off` without `crypto_*` keys.
 
 #![forbid(unsafe_code)]
 

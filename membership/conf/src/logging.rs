@@ -3,23 +3,20 @@
 use crate::tree::{Findings, Section};
 use crate::values::Values;
 
-/// How important a message is. A limit lets pass what is at least as important.
+/// Log severity. As a threshold, it admits messages of this severity or higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
     /// `err` and everything above.
     Error,
-    /// `warning`.
     Warning,
     /// `notice` and `info`.
     Info,
-    /// `debug`.
     Debug,
-    /// Even more.
     Trace,
 }
 
 impl LogLevel {
-    /// The level of a priority, in the words of syslog(3); other words count as `info`.
+    /// Maps a syslog(3) priority name to a level; unknown names count as `info`.
     pub fn of_priority(priority: &str) -> LogLevel {
         match priority {
             "emerg" | "alert" | "crit" | "err" | "error" => LogLevel::Error,
@@ -29,7 +26,7 @@ impl LogLevel {
         }
     }
 
-    /// The level of a value of `debug`.
+    /// Maps a `debug` value to a level.
     fn of_debug(debug: &str) -> LogLevel {
         match debug {
             "on" | "yes" => LogLevel::Debug,
@@ -39,32 +36,29 @@ impl LogLevel {
     }
 }
 
-/// What is logged, by place.
+/// Log level per destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLevels {
-    /// For the standard error.
     pub stderr: LogLevel,
-    /// For the file.
     pub file: LogLevel,
-    /// For the system log.
     pub syslog: LogLevel,
 }
 
-/// A part of the program that `logger_subsys {}` can be about.
+/// A subsystem that `logger_subsys {}` can configure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subsystem {
-    /// All of the ring.
+    /// The whole ring protocol.
     Ring,
     /// Membership and quorum.
     Quorum,
-    /// Changes of `corosync.conf`.
+    /// Reloads of `corosync.conf`.
     Reload,
     /// The connection to the witness.
     Witness,
 }
 
 impl Subsystem {
-    /// The part that does the work of one of Corosync.
+    /// Maps a Corosync subsystem name to its equivalent.
     fn named(name: &str) -> Option<Subsystem> {
         Some(match name {
             "TOTEM" | "KNET" => Subsystem::Ring,
@@ -79,35 +73,27 @@ impl Subsystem {
 /// `timestamp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timestamp {
-    /// None.
     Off,
-    /// With seconds.
     Seconds,
-    /// With milliseconds.
     Milliseconds,
 }
 
 /// `logging {}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Logging {
-    /// `to_stderr`.
     pub to_stderr: bool,
-    /// `to_syslog`.
     pub to_syslog: bool,
     /// `logfile`, if `to_logfile` is on.
     pub logfile: Option<String>,
-    /// `syslog_facility`.
     pub syslog_facility: String,
-    /// `timestamp`.
     pub timestamp: Timestamp,
     /// `debug` and the priorities.
     pub levels: LogLevels,
-    /// The same of each `logger_subsys {}`.
+    /// Per-subsystem levels from `logger_subsys {}`.
     pub subsystems: Vec<(Subsystem, LogLevels)>,
 }
 
 impl Default for Logging {
-    /// Without a configuration.
     fn default() -> Logging {
         read(&Section::default(), &mut Findings::new(""))
     }
@@ -143,11 +129,11 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Logging {
     }
 }
 
-/// The levels of a section; what it does not say is as in the one around it.
+/// Reads a section's levels, inheriting unset ones from the enclosing section.
 fn read_levels(v: &Values<'_>, around: Option<&Values<'_>>) -> LogLevels {
     let text = |name: &str| v.text(name).or_else(|| around?.text(name)).unwrap_or_default();
     let detail = LogLevel::of_debug(&text("debug"));
-    // Details are wanted wherever there is a log.
+    // Debug output applies to every destination.
     let level = |name: &str| match detail {
         LogLevel::Info => LogLevel::of_priority(&text(name)),
         more => more,

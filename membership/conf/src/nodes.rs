@@ -8,9 +8,9 @@ use membership_base::NodeId;
 use crate::tree::{Findings, Section};
 use crate::values::Values;
 
-/// Links that a node may have.
+/// Maximum links per node.
 const LINKS: u8 = 8;
-/// Nodes that a ring may have.
+/// Maximum nodes per ring.
 const NODES_MAX: usize = 256;
 
 /// A configured node.
@@ -18,15 +18,14 @@ const NODES_MAX: usize = 256;
 pub struct Node {
     /// `nodeid`.
     pub id: NodeId,
-    /// `name`.
     pub name: Option<String>,
     /// `ringN_addr` by link number: an address or a name to resolve.
     pub addresses: BTreeMap<u8, String>,
     /// `quorum_votes`.
     pub votes: u32,
-    /// `votes_only`: it has no resource manager.
+    /// `votes_only`: the node has no resource manager.
     pub votes_only: bool,
-    /// Where the node begins in the file.
+    /// First line of the node's section.
     pub line: usize,
 }
 
@@ -91,7 +90,7 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
     nodes
 }
 
-/// The id of a node without one, as Corosync has it with the transports `udp` and `udpu`.
+/// Derives a missing node id from the address, as Corosync does for `udp` and `udpu`.
 fn address_as_id(address: &str) -> Option<u32> {
     address.parse().ok().map(|address: Ipv4Addr| address.into())
 }

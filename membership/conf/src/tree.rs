@@ -4,21 +4,20 @@ use std::fmt;
 
 use text_base::{Lookalike, shortened, single_line};
 
-/// Deepest nesting of sections.
+/// Maximum section nesting depth.
 const DEPTH_MAX: usize = 8;
-/// How many errors are listed, and how many warnings.
+/// Maximum number of errors reported, and likewise of warnings.
 const FINDINGS_MAX: usize = 100;
-/// The longest key or problem in a message, in bytes: they quote the file.
+/// Maximum length in bytes of a key or problem in a message, since both quote the file.
 const TEXT_MAX: usize = 500;
 
-/// A problem that does not prevent the start of the daemon.
+/// A problem that does not prevent the daemon from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
     /// Line, counted from 1.
     pub line: usize,
     /// The key or section with its path, such as `totem.token`.
     pub key: String,
-    /// The problem.
     pub text: String,
 }
 
@@ -28,7 +27,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// A reason why the file cannot be used.
+/// An error that makes the file unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}:{line}: {key}: {problem}; {remedy}")]
 pub struct ConfError {
@@ -44,7 +43,7 @@ pub struct ConfError {
     pub remedy: String,
 }
 
-/// All reasons why the file cannot be used; never empty.
+/// All errors in a file; never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfErrors(pub Vec<ConfError>);
 
@@ -128,7 +127,7 @@ fn shown(text: &str) -> String {
     single_line(&shortened(text, TEXT_MAX)).into_owned()
 }
 
-/// A name that only looks like a known one would be ignored, and defaults would apply.
+/// Rejects lookalikes of known names, which would otherwise be ignored in favour of defaults.
 fn check_name(name: &str, line: usize, found: &mut Findings<'_>) {
     if let Some(odd) = Lookalike::in_name(name) {
         found.error(line, name, format!("the name contains {odd}"), "remove it");

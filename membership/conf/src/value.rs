@@ -1,19 +1,13 @@
-//! Values with their types in cmap.
+//! Typed cmap values.
 
 use std::fmt;
 
-/// A value with its type in cmap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CmapValue {
-    /// 8 bits.
     U8(u8),
-    /// 16 bits.
     U16(u16),
-    /// 32 bits.
     U32(u32),
-    /// 64 bits.
     U64(u64),
-    /// Text.
     Text(String),
 }
 

@@ -1,4 +1,4 @@
-//! The keys of sections, with their types.
+//! Typed access to the keys of a section.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::keys;
 use crate::tree::Section;
 use crate::value::CmapValue;
 
-/// The keys of all sections of one name; a later line overrides an earlier one.
+/// The merged keys of all sections with one name; a later line overrides an earlier one.
 pub(crate) struct Values<'a> {
     pub(crate) sections: Vec<&'a Section>,
     path: &'a str,
@@ -21,19 +21,19 @@ impl<'a> Values<'a> {
         Values { sections: vec![section], path }
     }
 
-    /// The sections of this name in another one.
+    /// The subsections of `parent` with this name.
     pub(crate) fn children(parent: &'a Section, name: &str, path: &'a str) -> Values<'a> {
         Values { sections: parent.sections.iter().filter(|s| s.name == name).collect(), path }
     }
 
-    /// Line and value; nothing if the key is absent or was already found wrong.
+    /// Line and value; `None` if the key is absent or was already reported as invalid.
     pub(crate) fn get(&self, name: &str) -> Option<(usize, CmapValue)> {
         let entry = self.sections.iter().rev().find_map(|s| s.get(name))?;
         let value = keys::find(self.path, name)?.kind.read(&entry.value).ok()?;
         Some((entry.line, value))
     }
 
-    /// Where the key is, if it is there.
+    /// The key's line number, if present.
     pub(crate) fn line_of(&self, name: &str) -> Option<usize> {
         self.sections.iter().rev().find_map(|s| s.get(name)).map(|e| e.line)
     }

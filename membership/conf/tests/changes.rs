@@ -1,4 +1,4 @@
-//! What a running cluster can change, and how its members agree on it.
+//! Tests for online configuration changes and the agreement protocol.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,7 +82,7 @@ fn settings_of_the_host_that_need_a_restart_are_named() {
     }
 }
 
-/// Members that hear each other, and one order for what they say.
+/// Connected members with a totally ordered message queue.
 struct Members {
     all: BTreeMap<NodeId, Agreement>,
     order: Vec<(NodeId, Message)>,
@@ -115,7 +115,7 @@ impl Members {
         self.all.get_mut(&NodeId(id)).expect("a member").propose(proposal)
     }
 
-    /// Carries out all effects, except that some members never finish checking.
+    /// Executes all effects; the `stuck` members never finish their check.
     fn run(&mut self, stuck: &[u32]) {
         loop {
             for (id, agreement) in &mut self.all {

@@ -1,4 +1,4 @@
-//! Files of the field, and what is said about wrong ones.
+//! Tests with real-world files, and the diagnostics for invalid ones.
 
 use membership_base::NodeId;
 use membership_conf::{
@@ -328,7 +328,7 @@ const DEVICE: &str = "    device {
     }
 ";
 
-/// The file of pcs with a quorum device, and `two_node` removed.
+/// The pcs-generated file with a quorum device and without `two_node`.
 fn with_device(device: &str) -> String {
     PCS.replace("    two_node: 1\n", device)
 }

@@ -1,9 +1,9 @@
-//! Changes of the votes, the nodes and the witness while the network is partitioned and daemons are
-//! restarted: at most one partition has quorum at any time, and in the end all members count alike.
+//! Randomized changes to votes, nodes and the witness during network partitions and restarts. At most one
+//! partition is quorate at any time, and all members eventually count votes the same way.
 //!
-//! The ring is reduced to its guarantees: the members of a view see one order of messages, and those
-//! that go on together have seen the same part of it. A witness gives its votes to one partition at a
-//! time, and to the next one as soon as it may.
+//! The ring is modelled by its guarantees: the members of a view see one message order, and those that move
+//! to the next view together have seen the same prefix. A witness votes for one partition at a time and
+//! switches as early as allowed.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, reason = "seeds")]
 
@@ -17,10 +17,10 @@ use membership_quorum::{Control, Device, Rules, TieBreaker, Votequorum};
 const NOW: Instant = Instant(1);
 const NODES_MAX: u32 = 6;
 
-/// What a node keeps on its disk.
+/// A node's persistent state.
 #[derive(Clone, Copy)]
 struct File {
-    /// A number in the list of all configurations.
+    /// Index into the list of all configurations.
     config: usize,
     generation: u64,
 }
@@ -29,10 +29,10 @@ struct Node {
     counter: Votequorum,
     agreement: Agreement,
     file: File,
-    /// The generation of the configuration that is in force in the view.
+    /// Generation of the view's effective configuration.
     newest: u64,
     candidate: Option<File>,
-    /// How much of its view's order it has seen.
+    /// Number of the view's messages delivered so far.
     seen: usize,
 }
 
@@ -42,7 +42,7 @@ enum Said {
     Control(Control),
 }
 
-/// What a node tells the others while a ring is formed.
+/// The state a node sends during ring formation.
 struct Attachment {
     counter: Vec<u8>,
     standing: Standing,
@@ -63,9 +63,9 @@ struct World {
     adopted: usize,
     /// The view that each witness votes for.
     votes: BTreeMap<u64, usize>,
-    /// How often a partition had quorum by such a vote only.
+    /// How often a partition was quorate only through a witness vote.
     by_witness: usize,
-    /// How often members with quorum adopted a configuration after they had sent their attachments.
+    /// How often quorate members adopted a configuration after sending their attachments.
     late: usize,
     seed: u64,
 }
@@ -127,7 +127,7 @@ impl World {
         self.configs[self.nodes[&one].file.config].votes.contains_key(&other)
     }
 
-    /// New views: nodes in the same part form one, if each has the others in its node list.
+    /// Forms new views from nodes in the same partition that have each other in their node lists.
     fn regroup(&mut self, part: impl Fn(NodeId) -> u64) {
         let mut groups: Vec<(u64, Vec<NodeId>)> = Vec::new();
         for id in self.nodes.keys().copied() {
@@ -158,8 +158,8 @@ impl World {
         }
     }
 
-    /// A view whose members may have adopted another configuration after they had sent their
-    /// attachments. Then they form the ring again at once.
+    /// Installs a view whose members may have adopted another configuration after sending their attachments.
+    /// If so, they re-form the ring immediately.
     fn install_early(&mut self, members: Vec<NodeId>, early: &BTreeMap<NodeId, Attachment>) {
         self.install(members.clone(), early);
         let identity = |id| self.standing(id).identity;
@@ -194,7 +194,7 @@ impl World {
         Standing { identity, votes: identity, generation }
     }
 
-    /// Members that go on together see the same part of the old order.
+    /// Delivers the same prefix of the old view's messages to members that continue together.
     fn finish(&mut self, view: usize, group: &[NodeId], sent: usize) {
         let members = &self.views[view].members;
         let together: Vec<NodeId> = group.iter().filter(|n| members.contains(n)).copied().collect();
@@ -207,7 +207,7 @@ impl World {
         }
     }
 
-    /// Returns the standing of the configuration in force.
+    /// Returns the standing of the effective configuration.
     fn install(
         &mut self,
         members: Vec<NodeId>,
@@ -261,7 +261,7 @@ impl World {
         valid
     }
 
-    /// A member tells the others whether its witness votes for them.
+    /// A member broadcasts whether it has its witness's vote.
     fn ask_witness(&mut self, view: usize, id: NodeId) {
         let counter = &self.nodes[&id].counter;
         if let Some(device) = self.configs[self.nodes[&id].file.config].device {
@@ -326,7 +326,7 @@ impl World {
         node.counter.adopt(rules);
         self.adopted += 1;
         if former.map(|d| d.settings) != device.map(|d| d.settings) {
-            // The former witness may vote for others as soon as one member has left it.
+            // The previous witness may vote for another partition as soon as one member has disconnected.
             self.votes.retain(|witness, voted| {
                 *voted != view || former.is_none_or(|d| d.settings != *witness)
             });
@@ -357,7 +357,7 @@ impl World {
         self.carry_out(view, id);
     }
 
-    /// An operator edits the file of a node: another node, one less, other votes, or another witness.
+    /// An operator edits a node's file: adds or removes a node, or changes votes or the witness.
     fn edit(&mut self, view: usize, id: NodeId) {
         let mut new = self.configs[self.nodes[&id].file.config].clone();
         let node = NodeId(1 + self.rng.below(NODES_MAX.into()) as u32);
@@ -398,7 +398,7 @@ impl World {
         let added = |n: &&NodeId| !self.nodes.contains_key(n);
         let added: Vec<NodeId> = self.configs[config].votes.keys().filter(added).copied().collect();
         self.propose(view, id, config, false);
-        // Its operator is quick: it starts before the others have agreed.
+        // Start the new node before the others have agreed on the change.
         for id in added {
             self.start(id, File { config, generation: 0 });
             self.install(vec![id], &self.attachments());
@@ -440,7 +440,7 @@ impl World {
         self.by_witness += usize::from(all.iter().any(|members| members.iter().all(by_witness)));
     }
 
-    /// The network is repaired, and all messages arrive.
+    /// Heals the network and delivers all messages.
     fn settle(&mut self) {
         self.regroup(|_| 0);
         for view in 0..self.views.len() {

@@ -1,11 +1,9 @@
-//! Membership on top of a running Corosync, for sites that keep it and replace only their resource
-//! manager.
+//! Membership on top of a running Corosync, for sites that replace only their resource manager.
 //!
-//! Corosync decides who is a member and whether there is quorum, and orders the messages. [`Corosync`]
-//! is an alternative to [`membership_transport::Transport`]: it reports the same events. The daemons
-//! are the members of one of Corosync's process groups; [`Group`] makes views of that, as a pure state
-//! machine. Corosync's C libraries are loaded when they are needed, so nothing depends on them
-//! otherwise.
+//! Corosync provides membership, quorum and message ordering. [`Corosync`] is an alternative to
+//! [`membership_transport::Transport`] and reports the same events. The daemons form a Corosync process
+//! group, from which the pure state machine [`Group`] derives views. Corosync's C libraries are loaded on
+//! demand, so they are not otherwise a dependency.
 
 mod library;
 
@@ -28,38 +26,35 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use crate::library::{Connection, SendError};
 use membership_synchrony::{Effect, Group, Input};
 
-/// The name of the process group, followed by that of the cluster.
+/// Process group name prefix; the cluster name is appended.
 const GROUP: &str = "systole:";
-/// Bytes that may wait to be sent before [`Membership::submit`] returns `Busy`.
+/// Send backlog in bytes above which [`Membership::submit`] returns `Busy`.
 const BACKLOG_MAX: usize = 16 << 20;
 const MESSAGE_MAX: usize = 64 << 20;
-/// Requests that may wait for the thread.
+/// Capacity of the thread's request queue.
 const MAIL_MAX: usize = 4096;
-/// The longest wait, so that the thread shows that it is alive.
+/// Maximum poll timeout, so that the thread keeps signalling liveness.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// How long the thread may take for one round before it counts as hung.
+/// The thread counts as hung if one loop iteration takes longer than this.
 const THREAD_LIMIT: Duration = Duration::from_secs(2);
-/// After what pause Corosync is offered a message again that it had no room for.
+/// Retry delay when Corosync's send queue is full.
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
-/// How often Corosync is asked again while it does not accept members, and how many times: it may be
-/// forming its first ring.
+/// Retry interval and attempt limit for joining; Corosync may still be forming its first ring.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 const JOIN_TRIES: u32 = 100;
 /// How long a leaving node tries to send accepted messages.
 const LEAVE_MAX: Duration = Duration::from_millis(500);
 
-/// How to join the group.
 pub struct Options {
-    /// The configuration that Corosync uses as well.
+    /// The configuration shared with Corosync.
     pub config: Config,
-    /// The file that it was read from; it is read again when Corosync does.
+    /// Path of the configuration; reloaded whenever Corosync reloads it.
     pub config_file: PathBuf,
     /// The local node, according to the configuration.
     pub local: NodeId,
-    /// The main loop's pulse: while it does not beat, this node is silent, so that the others exclude
-    /// it.
+    /// The main loop's liveness signal. While it is overdue this node sends nothing, so the others evict it.
     pub pulse: Pulse,
-    /// The versions of the protocol between nodes to offer.
+    /// Cluster protocol versions to offer.
     pub versions: Versions,
 }
 
@@ -79,10 +74,10 @@ enum Mail {
 
 struct Shared {
     wake: EventFd,
-    /// Bytes that were submitted and not yet delivered here.
+    /// Bytes submitted but not yet delivered locally.
     waiting: AtomicUsize,
     wants_ready: AtomicBool,
-    /// The view in which this node was last in sync; 0 once the thread has taken note.
+    /// The view in which this node was last in sync; reset to 0 when the thread reads it.
     synced: AtomicU64,
     stopped: AtomicBool,
     pulse: Pulse,
@@ -96,11 +91,11 @@ impl Shared {
 }
 
 impl Corosync {
-    /// Connects to the local Corosync and joins the group of the daemons. `sink` is called on a thread
-    /// of its own for every event and must return immediately.
+    /// Connects to the local Corosync and joins the daemons' process group. `sink` is called for every event
+    /// on a dedicated thread and must not block.
     ///
     /// # Errors
-    /// If Corosync or its libraries are missing, or if it knows this node by another id.
+    /// If Corosync or its libraries are missing, or Corosync has a different id for this node.
     pub fn start(options: Options, sink: Box<dyn FnMut(Event) + Send>) -> Result<Corosync, String> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         let wake = EventFd::from_value_and_flags(0, flags).map_err(|error| error.to_string())?;
@@ -115,14 +110,14 @@ impl Corosync {
         let (mail, inbox) = sync_channel(MAIL_MAX);
         let (to_starter, started) = sync_channel(1);
         let of_thread = Arc::clone(&shared);
-        // The libraries report to the thread that has connected.
+        // Connect on the new thread, because callbacks report to the connecting thread.
         let run = move || {
             let result = Driver::connect(options, of_thread, inbox, sink);
             let (driver, result) = match result {
                 Ok(driver) => (Some(driver), Ok(())),
                 Err(error) => (None, Err(error)),
             };
-            // The starter waits for it.
+            // The caller is blocked on this channel.
             let _ = to_starter.send(result);
             if let Some(driver) = driver {
                 driver.run();
@@ -204,7 +199,7 @@ impl Membership for Corosync {
 
     fn leave(&self) {
         self.shared.ring_bell();
-        // It fails only if the thread has ended, and then there is nothing left to stop.
+        // Fails only if the thread has already exited.
         let _ = self.mail.send(Mail::Leave);
         self.shared.ring_bell();
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -214,7 +209,7 @@ impl Membership for Corosync {
     }
 }
 
-/// The thread's loop.
+/// State of the thread's event loop.
 struct Driver {
     connection: Connection,
     group: Group,
@@ -226,7 +221,7 @@ struct Driver {
     inbox: Receiver<Mail>,
     sink: Box<dyn FnMut(Event) + Send>,
     begin: std::time::Instant,
-    /// Messages that Corosync had no room for yet.
+    /// Messages that Corosync could not accept yet.
     unsent: VecDeque<Vec<u8>>,
     backlog: usize,
     leaving: Option<Instant>,
@@ -288,7 +283,7 @@ impl Driver {
         while !self.done {
             self.shared.pulse.beat();
             self.wait();
-            // The others exclude this node if the main loop does not respond for long.
+            // Stall while the main loop is unresponsive, so that the others evict this node.
             while self.leaving.is_none() && self.pulse.overdue().is_some() {
                 thread::sleep(WAIT_MAX / 10);
             }
@@ -330,8 +325,8 @@ impl Driver {
             fds.map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 }).collect();
         let timeout = libc::timespec { tv_sec: 0, tv_nsec: left.subsec_nanos().into() };
         let count = libc::nfds_t::try_from(fds.len()).unwrap_or(0);
-        // SAFETY: `fds` holds `count` valid structures, and `timeout` outlives the call. After an error or
-        // an interruption the loop only goes round.
+        // SAFETY: `fds` holds `count` valid structures, and `timeout` outlives the call. An error or
+        // interruption only causes another iteration.
         unsafe { libc::ppoll(fds.as_mut_ptr(), count, &raw const timeout, std::ptr::null()) };
         if fds.last().is_some_and(|fd| fd.revents != 0) {
             let _ = self.shared.wake.read();
@@ -343,7 +338,7 @@ impl Driver {
             Mail::Submit(bytes, guarantee) => {
                 let len = bytes.len();
                 self.input(Input::Submit { bytes, guarantee });
-                // From now on it counts in the backlog.
+                // These bytes now count towards the group's backlog.
                 self.shared.waiting.fetch_sub(len, Ordering::AcqRel);
             }
             Mail::Status(answer) => answer(self.status()),
@@ -378,7 +373,7 @@ impl Driver {
         }
     }
 
-    /// Gives Corosync what it has room for.
+    /// Sends as many queued messages as Corosync accepts.
     fn send(&mut self) {
         while let Some(bytes) = self.unsent.pop_front() {
             match self.connection.send(&bytes) {
@@ -392,7 +387,7 @@ impl Driver {
         }
     }
 
-    /// This node cannot go on as a member.
+    /// Reports a fatal error that ends this node's membership.
     fn fail(&mut self, reason: String) {
         self.done = true;
         self.unsent.clear();

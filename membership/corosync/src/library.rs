@@ -1,8 +1,7 @@
-//! The functions of Corosync's C libraries that are needed, loaded when the first connection is made,
-//! and what they report.
+//! Bindings to Corosync's C libraries, loaded on first connection.
 //!
-//! Everything here is used by one thread: callbacks are made only while it dispatches, and put what they
-//! are told in a list of that thread.
+//! Everything here is single-threaded: callbacks run only during dispatch and append their events to a
+//! thread-local list.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -24,11 +23,11 @@ const INITIAL_RING: c_uint = 1;
 const TRACK_CURRENT_AND_CHANGES: c_uint = 1 | 2;
 /// `CMAP_TRACK_ADD`, `CMAP_TRACK_MODIFY` and `CMAP_TRACK_DELETE`.
 const TRACK_VALUE: c_int = 4 | 2 | 1;
-/// 1 while Corosync reads its configuration again.
+/// 1 while Corosync is reloading its configuration.
 const RELOADING: &CStr = c"config.reload_in_progress";
 /// `CMAP_TRACK_ADD` and `CMAP_TRACK_MODIFY`.
 const TRACK_SET: c_int = 4 | 2;
-/// An operator sets it to 1 to end the wait for all nodes, and Corosync sets it back at once.
+/// An operator sets this key to 1 to cancel `wait_for_all`; Corosync resets it immediately.
 const UNBLOCK: &CStr = c"quorum.cancel_wait_for_all";
 const NAME_MAX: usize = 128;
 
@@ -76,7 +75,7 @@ type RingChange = unsafe extern "C" fn(Handle, RingId, u32, *const u32);
 type Quorate = unsafe extern "C" fn(Handle, u32, RingId, u32, *const u32);
 type Nodes =
     unsafe extern "C" fn(Handle, RingId, u32, *const u32, u32, *const u32, u32, *const u32);
-/// `cmap_notify_fn_t`: the two values are structures that nobody looks at here.
+/// `cmap_notify_fn_t`; the last two structures are the new and old value.
 type Notify = unsafe extern "C" fn(Handle, Handle, i32, *const c_char, Value, Value, *mut c_void);
 
 /// `struct cmap_notify_value`.
@@ -181,15 +180,15 @@ fn report(input: Input) {
     REPORTED.with_borrow_mut(|reported| reported.push(input));
 }
 
-/// The elements of a list from a C library.
+/// Builds a slice from a C array.
 ///
 /// # Safety
-/// Unless `count` is 0, there have to be as many elements at `first`.
+/// Unless `count` is 0, `first` must point to `count` valid elements.
 unsafe fn list<'a, T>(first: *const T, count: usize) -> &'a [T] {
     if first.is_null() || count == 0 {
         return &[];
     }
-    // SAFETY: the caller vouches for it.
+    // SAFETY: guaranteed by the caller.
     unsafe { std::slice::from_raw_parts(first, count) }
 }
 
@@ -292,9 +291,8 @@ pub(crate) struct Connection {
 
 /// Why a message was not sent.
 pub(crate) enum SendError {
-    /// Corosync has no room for it at the moment.
+    /// Corosync's send queue is full.
     Busy,
-    /// It cannot be sent.
     Failed(String),
 }
 
@@ -306,7 +304,7 @@ fn check(what: &str, code: c_int) -> Result<(), String> {
 }
 
 impl Connection {
-    /// Connects to Corosync. Nothing is reported before [`Connection::join`].
+    /// Connects to Corosync. No events are reported before [`Connection::join`].
     pub(crate) fn open(group: &str) -> Result<Connection, String> {
         let (cpg, quorum, cmap) = (Cpg::load()?, Quorum::load()?, Cmap::load()?);
         let model = GroupModel {
@@ -319,7 +317,7 @@ impl Connection {
         let mut handles = [0; 3];
         let mut fds = [-1; 3];
         let none = std::ptr::null_mut();
-        // SAFETY: as the headers describe it; everything that is passed outlives the calls.
+        // SAFETY: the calls follow the headers, and all arguments outlive them.
         unsafe {
             let code =
                 (cpg.cpg_model_initialize)(&raw mut handles[0], MODEL_V1, &raw const model, none);
@@ -354,7 +352,7 @@ impl Connection {
         Ok(Connection { cpg, quorum, cmap, handles, fds, group: name })
     }
 
-    /// The local process, as the group knows it.
+    /// The local process's identity in the group.
     pub(crate) fn me(&self) -> Result<Process, String> {
         let mut node = 0;
         // SAFETY: the handle is open.
@@ -364,7 +362,7 @@ impl Connection {
         Ok(Process { node: NodeId(node), pid: std::process::id() })
     }
 
-    /// Joins the group. `Ok(false)` if that has to be tried again.
+    /// Joins the group. Returns `Ok(false)` if the caller must retry.
     pub(crate) fn join(&self) -> Result<bool, String> {
         let mut track = 0;
         // SAFETY: the handles are open, and the names outlive the calls.
@@ -393,7 +391,7 @@ impl Connection {
         Ok(true)
     }
 
-    /// Ends Corosync's wait for all nodes. That is reported as [`Input::Unblocked`], whoever does it.
+    /// Cancels Corosync's `wait_for_all`. Any cancellation is reported as [`Input::Unblocked`].
     pub(crate) fn unblock(&self) -> Result<(), String> {
         // SAFETY: the handle is open, and the name is a constant.
         check("to stop waiting for other nodes", unsafe {
@@ -401,12 +399,12 @@ impl Connection {
         })
     }
 
-    /// The descriptors to wait for.
+    /// The file descriptors to poll.
     pub(crate) fn fds(&self) -> [RawFd; 3] {
         self.fds
     }
 
-    /// What has been reported since the last call.
+    /// Runs pending callbacks and returns their events.
     pub(crate) fn dispatch(&self) -> Result<Vec<Input>, String> {
         // SAFETY: the handles are open.
         let codes = unsafe {
@@ -436,8 +434,8 @@ impl Connection {
 
     /// Leaves the group.
     pub(crate) fn leave(&self) {
-        // SAFETY: the handle is open; it is not used afterwards. If Corosync has ended, there is nothing
-        // left to leave.
+        // SAFETY: the handle is open and not used afterwards. The result is irrelevant if Corosync has
+        // exited.
         unsafe {
             (self.cpg.cpg_leave)(self.handles[0], &raw const self.group);
             (self.cpg.cpg_finalize)(self.handles[0]);

@@ -1,4 +1,4 @@
-//! The machine: one node's view of all groups, and its local programs.
+//! State machine for one node's view of all groups and its local clients.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use crate::message::{Message, Name};
 use crate::pace::Pace;
 use crate::{ClientId, MEMBERS_MAX, Process, Reason, RingId};
 
-/// Why a request of a program is refused.
+/// Why a client request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The connection, or another one of the same process, is in the group already.
+    /// This or another connection of the same process is already in the group.
     Exists,
     /// The connection is leaving a group.
     Busy,
-    /// The others do not know yet that the process has left the group.
+    /// The process's earlier leave has not been delivered yet.
     TryAgain,
     /// The connection is in no group.
     NotJoined,
@@ -25,58 +25,44 @@ pub enum Refusal {
     Full,
 }
 
-/// What is to be done.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send this to all members of the ring, in order.
+    /// Broadcast this on the ring, in total order.
     Broadcast(Vec<u8>),
-    /// A message for these programs.
+    /// Deliver a message to these clients.
     Message {
-        /// The programs.
         to: Vec<ClientId>,
-        /// Their group.
         group: Name,
-        /// The sender.
         from: Process,
-        /// What came over the ring.
+        /// The raw ring message.
         bytes: Arc<Vec<u8>>,
-        /// Where the message begins in it.
+        /// Offset of the payload in `bytes`.
         start: usize,
     },
-    /// Their group has changed.
+    /// Notify these clients of a group membership change.
     Changed {
-        /// The programs.
         to: Vec<ClientId>,
-        /// Their group.
         group: Name,
-        /// The processes in it now.
         members: Vec<Process>,
-        /// Those that were in it before.
         left: Vec<(Process, Reason)>,
-        /// Those that were not.
         joined: Vec<(Process, Reason)>,
     },
-    /// The ring has changed, and the groups with it.
+    /// Notify these clients of a new ring.
     Ring {
-        /// The programs.
         to: Vec<ClientId>,
-        /// The ring.
         ring: RingId,
-        /// Its members.
         members: Vec<NodeId>,
     },
-    /// Whether the ring is to wait for a silent member as long as Corosync does: while a group has members
-    /// on several nodes. Unlike the resource manager, programs cannot give a node time to return, and the
-    /// distributed lock manager has it fenced.
+    /// Whether the ring should wait for a silent member as long as Corosync does. True while a group spans
+    /// several nodes: unlike the resource manager, clients have no grace period, and the distributed lock
+    /// manager fences a lost node.
     ToleratePauses(bool),
-    /// This program has not read for so long that the others no longer wait for it: end its
-    /// connection.
+    /// Disconnect this client, which has blocked the others for too long by not reading.
     TooSlow(ClientId),
-    /// End this daemon: a program on another node demands it.
+    /// Terminate this daemon at the request of a client on another node.
     End {
-        /// The node.
         by: NodeId,
-        /// The reason that it gives.
         reason: String,
     },
 }
@@ -93,17 +79,17 @@ enum State {
 #[derive(Debug, Default)]
 struct Client {
     state: State,
-    /// Those of its group, unless it is idle.
+    /// The client's group, unless it is idle.
     group: Name,
     pid: u32,
-    /// It wants to be told of the ring when it has joined.
+    /// Whether to send the current ring after the join.
     wants_ring: bool,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     members: BTreeSet<Process>,
-    /// The local programs in it.
+    /// Local clients in the group.
     clients: Vec<ClientId>,
 }
 
@@ -114,34 +100,33 @@ impl Group {
     }
 }
 
-/// The processes of a node from another ring, as far as it has told them: groups and ids, and whether
-/// they are still there.
+/// Processes reported so far by a node from another ring: (group, pid), and whether each is still a member.
 type Stranger = BTreeMap<(Name, u32), bool>;
 
-/// The groups, as one node knows them.
+/// One node's replica of the group state.
 #[derive(Debug)]
 pub struct Groups {
     me: NodeId,
     ring: RingId,
     members: Vec<NodeId>,
-    /// The members that know the same groups as this node.
+    /// Members whose group state matches this node's.
     known: BTreeSet<NodeId>,
-    /// The members that have listed their processes. Empty unless all have to.
+    /// Members whose process list has been delivered. Empty unless a merge is in progress.
     listed: BTreeSet<NodeId>,
     strangers: BTreeMap<NodeId, Stranger>,
     groups: BTreeMap<Name, Group>,
     clients: BTreeMap<ClientId, Client>,
-    /// Local processes that have left or ended, which the others do not know yet. They cannot join
-    /// again before that: nobody could tell the two apart.
+    /// Local processes whose leave has not been delivered yet. They cannot rejoin until then, because the old
+    /// and new membership would be indistinguishable.
     ending: BTreeSet<(Name, u32)>,
-    /// A group has members on several nodes.
+    /// Whether any group has members on several nodes.
     spans_nodes: bool,
     pace: Pace,
     effects: VecDeque<Effect>,
 }
 
 impl Groups {
-    /// Before the first ring.
+    /// Creates the state machine, without a ring.
     pub fn new(me: NodeId) -> Groups {
         Groups {
             me,
@@ -159,7 +144,6 @@ impl Groups {
         }
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -169,7 +153,7 @@ impl Groups {
         self.pace.timeout()
     }
 
-    /// Gives up programs that do not read.
+    /// Drops clients that have stopped reading.
     pub fn handle_timeout(&mut self, now: Instant) {
         for client in self.pace.too_slow(now) {
             self.disconnected(now, client);
@@ -190,27 +174,27 @@ impl Groups {
             .filter(|(_, m)| !m.is_empty())
     }
 
-    /// Whether a local program is in a group, or on its way in or out.
+    /// Whether a local client is in a group, or is joining or leaving one.
     pub fn is_joined(&self, client: ClientId) -> bool {
         self.clients.get(&client).is_some_and(|client| client.state != State::Idle)
     }
 
-    /// Has the daemon of a node end.
+    /// Asks the daemon on `node` to terminate.
     pub fn end(&mut self, node: NodeId, reason: String) {
         self.broadcast(&Message::End { node, reason });
     }
 
-    /// Whether programs may send.
+    /// Whether flow control allows clients to send.
     pub fn is_open(&self) -> bool {
         self.pace.is_open()
     }
 
-    /// A local program has connected.
+    /// Registers a local client.
     pub fn connected(&mut self, client: ClientId) {
         self.clients.insert(client, Client::default());
     }
 
-    /// A local program has ended, or is given up.
+    /// Removes a local client that exited or was dropped.
     pub fn disconnected(&mut self, now: Instant, client: ClientId) {
         let Some(Client { state, group, pid, .. }) = self.clients.remove(&client) else { return };
         self.behind(now, client, false);
@@ -225,17 +209,17 @@ impl Groups {
         }
     }
 
-    /// A local program has fallen behind with reading, or is not behind any more.
+    /// Records whether a local client is lagging.
     pub fn behind(&mut self, now: Instant, client: ClientId, is_behind: bool) {
         if self.pace.local(now, client, is_behind) {
             self.broadcast(&Message::Slow(self.pace.is_slow()));
         }
     }
 
-    /// A local program wants to join a group. It is a member once it is told so.
+    /// Starts a join for a local client. It becomes a member when it receives the change event.
     ///
     /// # Errors
-    /// If it cannot.
+    /// See [`Refusal`].
     pub fn join(
         &mut self,
         client: ClientId,
@@ -264,10 +248,10 @@ impl Groups {
         Ok(())
     }
 
-    /// A local program wants to leave its group. It has left once it is told so.
+    /// Starts a leave for a local client. It has left when it receives the change event.
     ///
     /// # Errors
-    /// If it is in none.
+    /// If the client is not in a group.
     pub fn leave(&mut self, client: ClientId) -> Result<(), Refusal> {
         let known = self.clients.get_mut(&client).ok_or(Refusal::NotJoined)?;
         match known.state {
@@ -280,10 +264,10 @@ impl Groups {
         Ok(())
     }
 
-    /// A local program sends something to its group.
+    /// Sends a local client's message to its group.
     ///
     /// # Errors
-    /// If it is in none.
+    /// If the client is not in a group.
     pub fn send(&mut self, client: ClientId, text: &[u8]) -> Result<(), Refusal> {
         let joined = |c: &&Client| matches!(c.state, State::Joining | State::Joined);
         let known = self.clients.get(&client).filter(joined).ok_or(Refusal::NotJoined)?;
@@ -292,8 +276,8 @@ impl Groups {
         Ok(())
     }
 
-    /// The members have changed. `together` are those that came from the same ring as this node and
-    /// have delivered the same messages.
+    /// Installs a new membership. `together` lists the members that came from this node's previous ring and
+    /// delivered the same messages.
     pub fn view(&mut self, ring: RingId, members: &[NodeId], together: &[NodeId]) {
         (self.ring, self.members) = (ring, members.to_vec());
         self.pace.view(members);
@@ -321,10 +305,10 @@ impl Groups {
         self.broadcast(&Message::Processes { ring: ring.seq, all, slow });
     }
 
-    /// The ring has delivered a message of a member.
+    /// Handles a message delivered by the ring.
     pub fn delivered(&mut self, delivered: Delivered) {
         let Delivered { sender, bytes } = delivered;
-        // A member of another release may say what this one does not know.
+        // Ignore unknown messages, which may come from another release.
         let Some((message, start)) = Message::decode(&bytes) else { return };
         let is_known = self.known.contains(&sender);
         match message {
@@ -337,7 +321,7 @@ impl Groups {
                     self.effects.push_back(Effect::Message { to, group, from, bytes, start });
                 }
             }
-            // It does not know this node's processes either.
+            // The sender does not know this node's processes either.
             Message::Data { .. } => {}
             Message::Join { group, pid } if is_known => {
                 self.joined(group, Process { node: sender, pid })
@@ -374,7 +358,7 @@ impl Groups {
         if process.node == self.me {
             let is_it =
                 |c: &Client| c.state == State::Joining && c.pid == process.pid && c.group == name;
-            // It may have ended meanwhile.
+            // The client may have exited in the meantime.
             if let Some((id, client)) = self.clients.iter_mut().find(|(_, client)| is_it(client)) {
                 client.state = State::Joined;
                 group.clients.push(*id);
@@ -382,8 +366,8 @@ impl Groups {
             }
         }
         self.effects.extend(changed(&name, group, Vec::new(), vec![(process, Reason::Joined)]));
-        // During a merge the group may have members that are not known yet. With the ring's id a program
-        // would take it for complete, so that follows when it is.
+        // During a merge the member list may be incomplete. A client treats it as complete once it has the
+        // ring id, so defer the ring event until the merge ends.
         if let Some(client) = wants_ring.filter(|_| self.known.len() == self.members.len()) {
             let (ring, members) = (self.ring, self.members.clone());
             self.effects.push_back(Effect::Ring { to: vec![client], ring, members });
@@ -411,16 +395,17 @@ impl Groups {
         self.groups_changed();
     }
 
-    /// A member has listed its processes.
+    /// Handles a member's process list.
     fn listed(&mut self, sender: NodeId, all: Vec<(Name, u32)>, slow: bool) {
         self.listed.insert(sender);
         self.pace.told(sender, slow);
         if !self.known.contains(&sender) {
-            // What it has done since then came before the list if it was waiting to be sent.
+            // Joins and leaves that were already queued arrive before the list but are newer, so they take
+            // precedence.
             let stranger = self.strangers.entry(sender).or_default();
             all.into_iter().for_each(|process| _ = stranger.entry(process).or_insert(true));
         }
-        // What the others know already can be left out only if all leave it out.
+        // A member's list can be skipped only if all members skip it.
         let is_enough = |member: &NodeId| {
             self.listed.contains(member)
                 || (mutant(Mutant::EarlyMerge) && self.known.contains(member))
@@ -430,7 +415,7 @@ impl Groups {
         }
     }
 
-    /// All members know the same from here on.
+    /// Completes the merge; all members now have the same group state.
     fn merge(&mut self) {
         let mut joined: BTreeMap<Name, Vec<(Process, Reason)>> = BTreeMap::new();
         for (node, stranger) in std::mem::take(&mut self.strangers) {
@@ -472,7 +457,7 @@ impl Groups {
     }
 }
 
-/// What the local programs in a group are told of its change, if there are any.
+/// Builds the change notification for a group's local clients, if any.
 fn changed(
     name: &Name,
     group: &Group,

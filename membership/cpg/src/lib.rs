@@ -1,17 +1,16 @@
-//! Closed process groups, as programs know them from Corosync's `libcpg`.
+//! Closed process groups, compatible with Corosync's `libcpg`.
 //!
-//! Processes on all nodes join groups by name. Members of a group send it messages, and all of them
-//! receive the same messages and the same changes of the group in one order, that of the ring.
+//! Processes on any node join groups by name. All members of a group receive the same messages and membership
+//! changes in the ring's total order.
 //!
-//! [`Groups`] is one node's side. It is told what the ring delivers and what local programs want;
-//! [`Effect`]s are what to send over the ring and what to tell local programs.
+//! [`Groups`] is one node's state machine. Its inputs are ring deliveries and local client requests; its
+//! [`Effect`]s are ring broadcasts and client notifications.
 //!
-//! After a change of the membership, nodes that come from different rings do not know each other's
-//! processes. Each member therefore lists its own. Until the last list is delivered, which is the
-//! same point of the order for all, groups continue as they were before: messages reach only
-//! processes on nodes that came from the same ring. So a merge delays nobody, and nobody receives a
-//! message from a process that it has not been told of. If nodes were only lost, nothing has to be
-//! listed, as those that remain know the same.
+//! After a merge, nodes from different rings do not know each other's processes, so each member broadcasts a
+//! list of its own. Until the last list is delivered, at the same point in the order on all nodes, groups
+//! continue unchanged: messages reach only processes on nodes from the same previous ring. A merge therefore
+//! blocks no sender, and no process receives a message from a sender whose join it has not seen. If nodes
+//! were only lost, no lists are needed, because the survivors have identical state.
 
 #![forbid(unsafe_code)]
 
@@ -24,44 +23,39 @@ pub use message::{Message, Name, is_data};
 
 use membership_base::NodeId;
 
-/// The most processes of one group. Programs have arrays of this size (`CPG_MEMBERS_MAX`).
+/// Maximum processes per group. Clients allocate arrays of this size (`CPG_MEMBERS_MAX`).
 pub const MEMBERS_MAX: usize = 128;
 
-/// A connection of a local program. It is in one group at most.
+/// A local client connection. It belongs to at most one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 
 /// A process on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Process {
-    /// The node.
     pub node: NodeId,
-    /// Its id there.
     pub pid: u32,
 }
 
-/// Identifies a ring to programs.
+/// The ring id shown to clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RingId {
-    /// The node that has formed it.
+    /// The ring's representative.
     pub node: NodeId,
-    /// Its number, which grows with each ring.
+    /// Ring sequence number.
     pub seq: u64,
 }
 
-/// Why a process has become a member of a group, or is none any more. The numbers are those of
-/// `cpg_reason_t`.
+/// Why a process joined or left a group. The values match `cpg_reason_t`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u32)]
 pub enum Reason {
-    /// It has joined.
     Joined = 1,
-    /// It has left.
     Left = 2,
-    /// Its node was lost.
+    /// The process's node was lost.
     NodeDown = 3,
-    /// Its node has joined this one.
+    /// The process's node joined the ring.
     NodeUp = 4,
-    /// It has ended, or has lost its connection to the daemon.
+    /// The process exited or lost its connection to the daemon.
     ProcessDown = 5,
 }

@@ -1,20 +1,18 @@
-//! What members tell each other over the ring.
+//! Process group messages sent over the ring.
 
 use membership_base::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-/// The longest name of a group, in bytes (`CPG_MAX_NAME_LENGTH`).
+/// Maximum group name length in bytes (`CPG_MAX_NAME_LENGTH`).
 const NAME_MAX: usize = 128;
 
-/// The name of a group: up to 128 bytes of any kind. They are read and written as a whole, not one by
-/// one, as each message of a program has them.
+/// A group name: up to 128 arbitrary bytes. Serialized in bulk because every client message contains one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "ByteBuf")]
 pub struct Name(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl Name {
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -39,46 +37,37 @@ impl TryFrom<ByteBuf> for Name {
 /// A message between the members of a ring.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// What a process sends to its group. The text follows the message: what it contains is no
-    /// business of the daemon.
+    /// A client message. The opaque payload follows this header.
     Data {
-        /// The group.
         group: Name,
-        /// The sender.
         pid: u32,
     },
     /// A process joins a group.
     Join {
-        /// The group.
         group: Name,
-        /// The process.
         pid: u32,
     },
     /// A process leaves its group.
     Leave {
-        /// The group.
         group: Name,
-        /// The process.
         pid: u32,
-        /// It has ended without leaving.
+        /// The process exited without leaving.
         died: bool,
     },
-    /// All processes of the sender at the beginning of a ring.
+    /// The sender's process list at the start of a ring.
     Processes {
-        /// The number of the ring.
+        /// Ring sequence number.
         ring: u64,
         /// The groups and their members on this node.
         all: Vec<(Name, u32)>,
         /// See [`Message::Slow`].
         slow: bool,
     },
-    /// Whether a program on this node is behind with reading, so that nobody should send.
+    /// Flow control: whether a client on the sending node is lagging, so all senders must pause.
     Slow(bool),
-    /// A program wants the daemon of a node to end.
+    /// A client asks the daemon on `node` to terminate.
     End {
-        /// The node.
         node: NodeId,
-        /// Why, in its words.
         reason: String,
     },
 }
@@ -88,7 +77,7 @@ impl Message {
         self.encode_with(&[])
     }
 
-    /// The message, followed by `text`.
+    /// Encodes the message, followed by the payload `text`.
     pub(crate) fn encode_with(&self, text: &[u8]) -> Vec<u8> {
         let head = Vec::with_capacity(NAME_MAX + 16 + text.len());
         let mut bytes =
@@ -97,15 +86,15 @@ impl Message {
         bytes
     }
 
-    /// A message, and where the text begins that follows it.
+    /// Decodes a message and returns the offset of the payload after it.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Message, usize)> {
         let (message, text) = postcard::take_from_bytes(bytes).ok()?;
         Some((message, bytes.len() - text.len()))
     }
 }
 
-/// Whether this is a message of a program. It may be dropped if the program's connection is ended as
-/// well; without any other one a node would no longer know who is in the groups.
+/// Whether this is a client message. Such a message may be dropped if the receiving client is also
+/// disconnected; dropping any other would corrupt the node's group state.
 pub fn is_data(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0)
 }

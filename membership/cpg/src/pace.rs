@@ -1,4 +1,4 @@
-//! How senders are slowed down to the pace of those who read.
+//! Flow control: applies backpressure to senders when a receiver lags.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,35 +7,34 @@ use membership_base::{Instant, NodeId};
 
 use crate::ClientId;
 
-/// How long a program may hold up all others.
+/// How long a lagging client may block all senders.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Which nodes ask the others not to send, and because of which programs this one does.
+/// Flow control state.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// The nodes with programs that are behind.
+    /// Nodes with lagging clients.
     slow: BTreeSet<NodeId>,
-    /// The local programs that are behind, and since when.
+    /// Lagging local clients, and since when.
     behind: BTreeMap<ClientId, Instant>,
 }
 
 impl Pace {
-    /// Whether programs may send.
+    /// Whether clients may send.
     pub(crate) fn is_open(&self) -> bool {
         self.slow.is_empty()
     }
 
-    /// Whether a local program is behind.
+    /// Whether a local client is lagging.
     pub(crate) fn is_slow(&self) -> bool {
         !self.behind.is_empty()
     }
 
-    /// A local program has fallen behind, or is not any more. Returns whether that changes what the
-    /// others have to be told.
+    /// Records whether a local client is lagging. Returns whether the other nodes must be notified.
     pub(crate) fn local(&mut self, now: Instant, client: ClientId, is_behind: bool) -> bool {
         let before = self.is_slow();
         if is_behind {
-            // Also called whenever it has read something.
+            // Also called whenever the client makes progress.
             self.behind.insert(client, now);
         } else {
             self.behind.remove(&client);
@@ -55,12 +54,12 @@ impl Pace {
         self.slow.retain(|node| members.contains(node));
     }
 
-    /// When the next program has held up the others for too long.
+    /// The next deadline of a lagging client.
     pub(crate) fn timeout(&self) -> Option<Instant> {
         self.behind.values().min().map(|since| *since + PATIENCE)
     }
 
-    /// The programs that have.
+    /// Lagging clients whose deadline has passed.
     pub(crate) fn too_slow(&self, now: Instant) -> Vec<ClientId> {
         let late = self.behind.iter().filter(|(_, since)| **since + PATIENCE <= now);
         late.map(|(client, _)| *client).collect()

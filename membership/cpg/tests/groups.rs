@@ -1,4 +1,4 @@
-//! What programs are told, in single steps and in random runs on rings that split and merge.
+//! Tests client notifications, step by step and in randomized runs with ring splits and merges.
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,17 +14,17 @@ fn name(text: &str) -> Name {
     Name::try_from(text.as_bytes().to_vec()).unwrap()
 }
 
-/// The members of a group, a digest of what came since they were last told, and who was told.
+/// A group's members, a digest of the messages since the last change event, and that event's recipients.
 type Since = (Vec<Process>, u64, Vec<ClientId>);
 
 /// Nodes in rings that deliver without delay.
 struct World {
     nodes: BTreeMap<NodeId, Groups>,
-    /// What each node has yet to send.
+    /// Each node's send queue.
     unsent: BTreeMap<NodeId, VecDeque<Vec<u8>>>,
     rings: Vec<BTreeSet<NodeId>>,
     seq: u64,
-    /// What programs were told, in words.
+    /// Each client's notifications, as text.
     told: BTreeMap<ClientId, Vec<String>>,
     /// By node and group.
     since: BTreeMap<(NodeId, Name), Since>,
@@ -33,7 +33,7 @@ struct World {
 }
 
 impl World {
-    /// Each node is alone.
+    /// Starts every node in its own ring.
     fn new(count: u32) -> World {
         let ids = (1..=count).map(NodeId);
         let mut world = World {
@@ -49,7 +49,7 @@ impl World {
         world
     }
 
-    /// These nodes form a ring. Those that were in one continue together.
+    /// Forms a ring of these nodes. Nodes from the same previous ring continue together.
     fn form(&mut self, members: &[NodeId]) {
         self.seq += 4;
         let ring = RingId { node: members[0], seq: self.seq };
@@ -69,11 +69,11 @@ impl World {
         self.rings.retain(|ring| !ring.is_empty());
     }
 
-    /// The nodes divide as this says.
+    /// Partitions the nodes into `parts`.
     fn divide(&mut self, parts: &[Vec<NodeId>]) {
         let before = self.rings.clone();
         for part in parts {
-            // Nobody is in two rings while the parts are formed one after the other.
+            // No node may be in two rings while the partitions are formed one by one.
             self.rings.clone_from(&before);
             self.form(part);
         }
@@ -142,8 +142,8 @@ impl World {
         }
     }
 
-    /// Nodes that know of each other's processes in a group know all the same, and their programs have
-    /// seen the same since they were last told of a change.
+    /// Asserts that nodes that know each other's processes in a group agree on its members, and that their
+    /// clients received the same messages since the last change.
     fn agree(&self) {
         for (id, groups) in &self.nodes {
             let nodes =
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// A program ends.
+    /// Simulates a client exit.
     fn end(&mut self, client: ClientId, node: NodeId) {
         self.nodes.get_mut(&node).unwrap().disconnected(START, client);
         self.carry_out(node);
@@ -190,7 +190,7 @@ impl World {
         self.carry_out(node);
     }
 
-    /// What a program was told since the last time.
+    /// A client's notifications since the last call.
     fn news(&mut self, client: ClientId) -> Vec<String> {
         self.told.remove(&client).unwrap_or_default()
     }
@@ -236,7 +236,7 @@ fn a_merge_holds_up_nobody_and_strangers_are_heard_once_they_are_known() {
     let (one, two, three) = (world.join(1, 1, "g"), world.join(2, 2, "g"), world.join(3, 3, "g"));
     world.deliver_all();
     [one, two, three].into_iter().for_each(|client| _ = world.news(client));
-    // It is sent before the merge and delivered after it, before anybody has listed anything.
+    // Sent before the merge and delivered after it, ahead of any process list.
     world.send(one, "early");
     world.divide(&[ids([1, 2, 3])]);
     world.deliver(NodeId(1));
@@ -292,7 +292,7 @@ fn nobody_sends_while_a_program_is_behind_and_one_that_does_not_read_is_given_up
     assert!(world.nodes[&NodeId(2)].members(&name("g")).is_empty());
 }
 
-/// In between, `World::agree` compares what the nodes know.
+/// `World::agree` compares the nodes' state between steps.
 #[test]
 fn all_members_that_know_each_other_see_the_same_whatever_happens() {
     for seed in 0..400 {
@@ -315,7 +315,7 @@ fn all_members_that_know_each_other_see_the_same_whatever_happens() {
                     let client = ClientId(u64::from(node * 100_000 + step));
                     let groups = world.nodes.get_mut(&NodeId(node)).unwrap();
                     groups.connected(client);
-                    // The process may have ended a moment ago.
+                    // The process may have just exited.
                     let pid = u32::try_from(rng.below(4)).unwrap();
                     if groups
                         .join(client, name(["a", "b"][rng.below(2) as usize]), pid, false)
@@ -378,7 +378,7 @@ fn all_nodes_tolerate_pauses_while_a_group_has_members_on_two() {
     assert!(world.tolerant.is_empty());
 }
 
-/// `dlm_controld` starts a lock space once it has the id of the ring, with the members that it knows then.
+/// `dlm_controld` starts a lockspace as soon as it has the ring id, using the members known at that time.
 #[test]
 fn a_process_that_joins_during_a_merge_gets_the_ring_after_all_members() {
     let mut world = World::new(2);

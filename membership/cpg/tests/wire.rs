@@ -1,4 +1,4 @@
-//! Members may be of different releases.
+//! Wire compatibility between releases.
 
 use membership_base::PROTOCOL;
 use membership_cpg::Message;

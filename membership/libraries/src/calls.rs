@@ -1,16 +1,16 @@
-//! Results of functions that C programs call.
+//! Return values of the C entry points.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use membership_api::CS;
 
-/// The number of an error, `cs_error_t`.
+/// `cs_error_t`.
 pub(crate) type Error = u32;
 
 /// `CS_OK`.
 pub(crate) const OK: u32 = 1;
 
-/// Does what a program has called for. Nothing may unwind into it.
+/// Runs the body of a C entry point, preventing panics from unwinding into the caller.
 pub(crate) fn guard(work: impl FnOnce() -> Result<(), Error>) -> u32 {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(Ok(())) => OK,

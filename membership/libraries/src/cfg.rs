@@ -1,4 +1,4 @@
-//! `libcfg`: links, addresses, and control of the daemon.
+//! `libcfg`: links, addresses and daemon control.
 
 use std::ffi::{c_char, c_int, c_uint};
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ const LINKS: usize = 8;
 const HOST: usize = 256;
 /// `CFG_NODE_STATUS_V1`.
 const STATUS: u32 = 1;
-/// The longest reason to end a daemon.
+/// Maximum length of a kill reason.
 const REASON: usize = 255;
 
 type Shutdown = extern "C" fn(u64, u32);
@@ -37,7 +37,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Only the family and the address are of interest.
+    /// Sets only the family and the address.
     fn new(address: IpAddr) -> Address {
         let mut bytes = [0; 28];
         let (family, length) = match address {
@@ -76,7 +76,7 @@ pub struct NodeStatus {
     is_reachable: u8,
     is_remote: u8,
     is_external: u8,
-    /// Versions of the protocol on the wire: the lowest, the highest, and that in use.
+    /// Wire protocol versions: lowest, highest and current.
     versions: [u8; 3],
     links: [LinkStatus; LINKS],
 }
@@ -139,8 +139,8 @@ pub extern "C" fn corosync_cfg_finalize(handle: u64) -> u32 {
     })
 }
 
-/// The state of each link: a character for each node, `n` for this one, `3` if it is heard there, and
-/// `1` if not.
+/// Returns each link's status as one character per node: `n` for the local node, `3` if reachable, `1` if
+/// not.
 #[unsafe(no_mangle)]
 pub extern "C" fn corosync_cfg_ring_status_get(
     handle: u64,
@@ -229,7 +229,7 @@ pub extern "C" fn corosync_cfg_node_status_get(
     })
 }
 
-/// Ends the daemon of a node, which then stops everything that it has started.
+/// Terminates the daemon on a node, which then stops everything it started.
 #[unsafe(no_mangle)]
 pub extern "C" fn corosync_cfg_kill_node(handle: u64, node: c_uint, reason: Text) -> u32 {
     guard(|| {
@@ -305,7 +305,7 @@ pub extern "C" fn corosync_cfg_reload_config(handle: u64) -> u32 {
     guard(|| ALL.get(handle)?.channel.tell(&Request::Reload))
 }
 
-/// The daemon notices by itself if a log file has been renamed.
+/// A no-op: the daemon detects log rotation itself.
 #[unsafe(no_mangle)]
 pub extern "C" fn corosync_cfg_reopen_log_files(handle: u64) -> u32 {
     ALL.get(handle).map_or_else(|error| error, |_| OK)

@@ -1,4 +1,4 @@
-//! A program's connections to the daemon.
+//! The client's connections to the daemon.
 
 use std::io::{ErrorKind, IoSlice};
 use std::os::fd::AsRawFd;
@@ -18,34 +18,34 @@ use crate::calls::Error;
 use crate::events::{Inbox, Item, Manner, read_exact};
 use crate::memory::{self, Kept, Part};
 
-/// How much the system keeps of what the daemon has not read.
+/// Kernel send buffer size.
 const BUFFER: usize = 2 << 20;
-/// Smaller messages are taken whole or not at all.
+/// Messages below this size are written atomically.
 const SMALL: usize = 16 << 10;
-/// A message in more parts is copied into one: the system takes no more than 1024.
+/// A message with more parts is coalesced, because the kernel accepts at most 1024.
 const PARTS_MAX: usize = 1000;
-/// The longest wait for a response.
+/// Response timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Requests {
     stream: UnixStream,
-    /// The daemon has not answered in time, so the next response would belong to an earlier request.
+    /// A request timed out, so the next response would belong to an earlier request.
     is_broken: bool,
-    /// Whether the program has joined a group.
+    /// Whether the client has joined a group.
     has_joined: bool,
 }
 
-/// What a handle stands for.
+/// The state behind a handle.
 pub(crate) struct Channel {
     /// The local node.
     pub(crate) node: u32,
     events: UnixStream,
-    /// The same connection, for the program to poll, until it is closed. A program may close it as well, and
-    /// use its number again, while a callback still keeps the rest open.
+    /// A duplicate of the event socket for the client to poll, until it is closed. The client may also close
+    /// it and reuse the descriptor number while a callback still keeps the channel open.
     polled: Mutex<Option<UnixStream>>,
     inbox: Mutex<Inbox>,
     requests: Mutex<Requests>,
-    /// How much waits at most.
+    /// Send buffer capacity.
     room: usize,
     is_closed: AtomicBool,
     context: AtomicPtr<std::ffi::c_void>,
@@ -70,7 +70,7 @@ impl Channel {
         events.set_read_timeout(None).map_err(|_| CS::Library)?;
         let stream = connect()?;
         ask(&stream, &frame::words(&Hello::Requests { connection }))?;
-        // Without the permission for more, the system's limit has to do.
+        // Without the required privilege, fall back to the system limit.
         if setsockopt(&stream, sockopt::SndBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&stream, sockopt::SndBuf, &BUFFER);
         }
@@ -88,7 +88,7 @@ impl Channel {
         })
     }
 
-    /// What a program can poll.
+    /// The file descriptor for the client to poll.
     pub(crate) fn descriptor(&self) -> i32 {
         self.polled().as_ref().map_or(-1, AsRawFd::as_raw_fd)
     }
@@ -105,13 +105,13 @@ impl Channel {
         self.context.store(context.0, Ordering::Release);
     }
 
-    /// Ends the connections; whoever waits for events stops.
+    /// Shuts down the connections, waking any thread that waits for events.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        // They may be closed by the daemon already.
+        // The daemon may have closed them already.
         let _ = self.events.shutdown(std::net::Shutdown::Both);
         let _ = self.requests().stream.shutdown(std::net::Shutdown::Both);
-        // The program may have closed it first, which dropping it does not allow.
+        // The client may already have closed the descriptor, which `Drop` does not tolerate.
         let _ = self.polled().take().map(nix::unistd::close);
     }
 
@@ -119,7 +119,7 @@ impl Channel {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for something and waits for the response.
+    /// Sends a request and waits for the response.
     pub(crate) fn ask(&self, request: &Request) -> Result<Response, Error> {
         let mut requests = self.requests();
         if requests.is_broken {
@@ -137,12 +137,12 @@ impl Channel {
         response
     }
 
-    /// The same for requests without a result.
+    /// Sends a request that returns no data.
     pub(crate) fn tell(&self, request: &Request) -> Result<(), Error> {
         self.ask(request).map(drop)
     }
 
-    /// Sends a message to the program's group, if there is room for it.
+    /// Sends a message to the client's group if the send buffer has room.
     pub(crate) fn send(&self, parts: &[Part]) -> Result<(), Error> {
         let requests = self.requests();
         if !requests.has_joined {
@@ -155,8 +155,8 @@ impl Channel {
             return Err(CS::TooBig.into());
         }
         if length > SMALL {
-            // The system counts a little more than the bytes. What is too large anyway is begun only when
-            // the daemon has read everything: then it takes this as well, even if it has to wait.
+            // The kernel adds some overhead. An oversized message is started only once the daemon has drained
+            // the socket; the daemon then accepts it even if it must queue it.
             let queued = memory::queued(stream.as_raw_fd());
             if queued > 0 && queued + length + length / 8 > self.room {
                 return Err(CS::TryAgain.into());
@@ -182,13 +182,13 @@ impl Channel {
         }
     }
 
-    /// Whether so much waits for the daemon that the program had better wait.
+    /// Whether the send buffer is so full that the client should pause.
     pub(crate) fn is_full(&self) -> bool {
         memory::queued(self.requests().stream.as_raw_fd()) > self.room / 2
     }
 
-    /// Calls `tell` for events, in the manner of `cs_dispatch_flags_t`. It returns false for events that are
-    /// of no interest.
+    /// Calls `tell` for each event, as `cs_dispatch_flags_t` specifies. `tell` returns false for ignored
+    /// events.
     pub(crate) fn dispatch(
         &self,
         flags: u32,
@@ -204,12 +204,12 @@ impl Channel {
         let mut inbox = match self.inbox.try_lock() {
             Ok(inbox) => inbox,
             Err(TryLockError::Poisoned(inbox)) => inbox.into_inner(),
-            // Another thread, or a function that this one calls, is at it.
+            // Another thread or an enclosing call is already dispatching.
             Err(TryLockError::WouldBlock) => return Err(CS::TryAgain.into()),
         };
         let mut skipped = false;
         loop {
-            // If what made the connection readable is of no interest, do not wait for more.
+            // Do not block if the event that made the socket readable was ignored.
             let waits = waits && !(only_one && skipped);
             let next = inbox.next(&self.events, Manner { greedy: !only_one, waits });
             let is_closed = || self.is_closed.load(Ordering::Acquire);
@@ -233,14 +233,14 @@ impl Channel {
     }
 }
 
-/// The daemon's folder. A user must not choose it for a program that has more rights than he has.
+/// The daemon's run directory. An unprivileged user must not be able to override it for a privileged program.
 fn folder() -> PathBuf {
     let is_plain = getuid() == geteuid() && getgid() == getegid();
     let chosen = std::env::var_os("SYSTOLE_RUN_DIR").filter(|_| is_plain);
     chosen.unwrap_or_else(|| "/run/systole".into()).into()
 }
 
-/// Sends words and waits for the response.
+/// Sends a control frame and waits for the response.
 fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, Error> {
     write(stream, words)?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(|_| CS::Library)?;
@@ -263,7 +263,7 @@ fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, Error> {
     }
 }
 
-/// Writes all of it, waiting for room.
+/// Writes all bytes, blocking if necessary.
 fn write(stream: &UnixStream, mut bytes: &[u8]) -> Result<(), Error> {
     while !bytes.is_empty() {
         match send(stream.as_raw_fd(), bytes, MsgFlags::MSG_NOSIGNAL) {

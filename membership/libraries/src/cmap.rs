@@ -1,4 +1,4 @@
-//! `libcmap`: the map of keys.
+//! `libcmap`: the key-value map.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::{c_char, c_int, c_void};
@@ -14,7 +14,7 @@ use crate::memory::{self, In, Kept, Out, Part, Text};
 
 /// `CMAP_KEYNAME_MAXLEN`.
 const NAME_MAX: usize = 255;
-/// The map `CMAP_MAP_STATS` has the keys that begin with this, `CMAP_MAP_ICMAP` all others.
+/// Keys with this prefix belong to `CMAP_MAP_STATS`, all others to `CMAP_MAP_ICMAP`.
 const STATS: &str = "stats.";
 
 /// `CMAP_TRACK_*`.
@@ -34,10 +34,10 @@ pub struct NotifyValue {
 
 type Notify = extern "C" fn(u64, u64, i32, *const c_char, NotifyValue, NotifyValue, Kept);
 
-/// What a program wants to be told of.
+/// A subscription to key changes.
 #[derive(Clone)]
 struct Track {
-    /// A key, or the beginning of keys; all if it is empty and a beginning.
+    /// A key or key prefix. An empty prefix matches all keys.
     key: String,
     events: i32,
     notify: Notify,
@@ -50,15 +50,15 @@ struct Map {
     tracks: Mutex<BTreeMap<u64, Track>>,
 }
 
-/// Names, kinds and lengths that a program still has to be told of.
+/// The remaining entries of an iteration: name, type and length.
 type Iteration = Mutex<VecDeque<(String, u32, usize)>>;
 
 static MAPS: Handles<Map> = Handles::new();
 static ITERATIONS: Handles<Iteration> = Handles::new();
-/// Only for numbers of tracks, which are unique in a program.
+/// Only allocates track ids, which are unique per process.
 static TRACKS: Handles<()> = Handles::new();
 
-/// The bytes as programs get them: text ends with a zero.
+/// The value in C representation: strings are NUL-terminated.
 fn bytes(value: &Value) -> Vec<u8> {
     let end: &[u8] = if value.kind == Value::TEXT { &[0] } else { &[] };
     [&value.bytes, end].concat()
@@ -101,11 +101,11 @@ impl Map {
             let value = |kind, bytes: &Vec<u8>| NotifyValue {
                 kind,
                 length: bytes.len(),
-                // `corosync-notifyd` prints the new value even of a key that is gone.
+                // `corosync-notifyd` prints the new value even for a deleted key.
                 data: if bytes.is_empty() { c"".as_ptr().cast() } else { bytes.as_ptr().cast() },
             };
             let name = [key.as_bytes(), &[0]].concat();
-            // The program may end a track while it is told of something.
+            // A callback may delete a track.
             let tracks: Vec<(u64, Track)> =
                 self.tracks().iter().map(|(number, track)| (*number, track.clone())).collect();
             for (number, track) in tracks {
@@ -223,7 +223,7 @@ fn set(handle: u64, name: &Text, kind: u32, bytes: Vec<u8>) -> Result<(), Error>
     MAPS.get(handle)?.channel.tell(&request)
 }
 
-/// Reads a value of this kind.
+/// Reads a numeric value of the given type.
 fn number<T: Copy>(
     handle: u64,
     name: &Text,
@@ -395,7 +395,7 @@ pub extern "C" fn cmap_track_add(
             return Err(CS::InvalidParam.into());
         }
         let map = MAPS.get(handle)?;
-        // Without a name, all keys are meant.
+        // An empty name matches all keys.
         let events = if name.is_empty() { events | PREFIX } else { events };
         let is_first = map.tracks().is_empty();
         let number = TRACKS.add(());
@@ -409,7 +409,7 @@ pub extern "C" fn cmap_track_add(
 
 fn forget(map: &Arc<Map>, track: u64) {
     map.tracks().remove(&track);
-    // It was only a number.
+    // The entry only reserved an id.
     let _ = TRACKS.remove(track);
 }
 

@@ -1,4 +1,4 @@
-//! `libcorosync_common`: the names of errors.
+//! `libcorosync_common`: error names and conversions.
 
 use std::ffi::{CStr, c_char, c_int};
 
@@ -6,7 +6,7 @@ use membership_api::CS;
 
 use crate::calls::OK;
 
-/// Names of `cs_error_t` by number. Those that are not there do not exist.
+/// `cs_error_t` names by value. Unlisted values are unassigned.
 const NAMES: [(u32, &CStr); 29] = [
     (1, c"success"),
     (2, c"CS_ERR_LIBRARY"),
@@ -49,7 +49,7 @@ pub extern "C" fn cs_strerror(error: u32) -> *const c_char {
     name.as_ptr()
 }
 
-/// The error for a negative `errno`, or success.
+/// Converts a negative `errno`, or success, to a `cs_error_t`.
 #[unsafe(no_mangle)]
 pub extern "C" fn qb_to_cs_error(result: c_int) -> u32 {
     let error = match result.saturating_neg() {
@@ -75,7 +75,7 @@ pub extern "C" fn qb_to_cs_error(result: c_int) -> u32 {
     error.into()
 }
 
-/// The same for the results of functions about handles.
+/// Converts the result of a handle database function to a `cs_error_t`.
 #[unsafe(no_mangle)]
 pub extern "C" fn hdb_error_to_cs(result: c_int) -> u32 {
     match result.saturating_neg() {

@@ -14,11 +14,11 @@ use crate::events::{GroupName, Inbox, Item};
 use crate::handles::Handles;
 use crate::memory::{self, In, Kept, Out, Part};
 
-/// `CPG_MEMBERS_MAX`, the size of the arrays of programs.
+/// `CPG_MEMBERS_MAX`, the size of the arrays that clients pass.
 const MEMBERS_MAX: usize = 128;
-/// What `cpg_max_atomic_msgsize_get` says in Corosync. Larger messages work as well.
+/// The value of `cpg_max_atomic_msgsize_get` in Corosync. Larger messages also work.
 const ATOMIC_MAX: u32 = (1 << 20) - 1024;
-/// How often, and how soon, a program that has just left a group tries to join another one.
+/// Attempt limit and retry interval for joining right after leaving a group.
 const TRIES: u32 = 10_000;
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -94,7 +94,7 @@ struct Group {
     model: Model,
 }
 
-/// The groups and processes that a program still has to be told of.
+/// The remaining groups and processes of an iteration.
 struct Iteration {
     of: u64,
     rest: Mutex<VecDeque<Description>>,
@@ -186,7 +186,7 @@ pub extern "C" fn cpg_dispatch(handle: u64, flags: u32) -> u32 {
 }
 
 impl Model {
-    /// Calls the program's function for an event.
+    /// Invokes the client's callback for an event.
     fn tell(&self, handle: u64, inbox: &mut Inbox, item: Item) -> bool {
         match item {
             Item::Message { start, length } => {
@@ -239,7 +239,7 @@ pub extern "C" fn cpg_join(handle: u64, group: In<GroupName>) -> u32 {
         let request = Request::Join { group, pid: std::process::id(), wants_ring };
         for _ in 0..TRIES {
             match joined.channel.tell(&request) {
-                // It is leaving another group, and the others have to know that first.
+                // The previous leave must be delivered first.
                 Err(error) if error == Error::from(CS::Busy) => thread::sleep(PAUSE),
                 result => return result,
             }
@@ -255,7 +255,7 @@ pub extern "C" fn cpg_leave(handle: u64, _group: In<GroupName>) -> u32 {
     guard(|| GROUPS.get(handle)?.channel.tell(&Request::Leave))
 }
 
-/// See cpg_mcast_joined(3). All guarantees are that of `CPG_TYPE_AGREED`, as in Corosync.
+/// See cpg_mcast_joined(3). Every guarantee is treated as `CPG_TYPE_AGREED`, as in Corosync.
 #[unsafe(no_mangle)]
 pub extern "C" fn cpg_mcast_joined(
     handle: u64,
@@ -295,7 +295,7 @@ pub extern "C" fn cpg_local_get(handle: u64, node: Out<c_uint>) -> u32 {
     guard(|| node.put(GROUPS.get(handle)?.channel.node))
 }
 
-/// Whether the program had better not send now. Corosync always says that it may.
+/// Whether the client should pause sending. Corosync always reports flow control as off.
 #[unsafe(no_mangle)]
 pub extern "C" fn cpg_flow_control_state_get(handle: u64, is_on: Out<u32>) -> u32 {
     guard(|| is_on.put(u32::from(GROUPS.get(handle)?.channel.is_full())))

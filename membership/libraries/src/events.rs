@@ -1,4 +1,4 @@
-//! Reading events without taking more out of the connection than is wanted.
+//! Reads events from the socket without consuming more than requested.
 
 use std::ffi::c_char;
 use std::io::{self, ErrorKind};
@@ -12,7 +12,7 @@ use nix::sys::socket::{MsgFlags, recv};
 
 use crate::calls::Error;
 
-/// How much is read at once.
+/// Read size.
 const READ: usize = 256 << 10;
 
 /// The name of a group, `struct cpg_name`.
@@ -24,7 +24,7 @@ pub struct GroupName {
 }
 
 impl GroupName {
-    /// The first 128 bytes of a name: the daemon allows no more.
+    /// Truncates the name to 128 bytes, the daemon's limit.
     pub(crate) fn new(name: &[u8]) -> GroupName {
         let mut value = [0; 128];
         for (to, from) in value.iter_mut().zip(name) {
@@ -39,39 +39,38 @@ impl GroupName {
     }
 }
 
-/// How to read.
+/// Read options.
 #[derive(Clone, Copy)]
 pub(crate) struct Manner {
-    /// As much as there is. Otherwise only what belongs to the next event, so that the connection remains
-    /// readable while there are others.
+    /// Read all available data. Otherwise read only the next event, so that the socket stays readable while
+    /// more are pending.
     pub(crate) greedy: bool,
-    /// Wait for it.
+    /// Block until an event arrives.
     pub(crate) waits: bool,
 }
 
 /// An event.
 pub(crate) enum Item {
     Event(Box<Event>),
-    /// A message, which is at this place in [`Inbox::bytes`], for the group and from the sender of
-    /// [`Inbox::batch`].
+    /// A message at this range of [`Inbox::bytes`]; [`Inbox::batch`] has its group and sender.
     Message {
         start: usize,
         length: usize,
     },
 }
 
-/// Messages of one process.
+/// The batch being read.
 pub(crate) struct Sender {
     pub(crate) group: GroupName,
     pub(crate) node: u32,
     pub(crate) pid: u32,
-    /// Bytes of frames with its messages that are still to come.
+    /// Bytes remaining in the batch.
     left: usize,
 }
 
-/// What has been read from the connection and not handled yet.
+/// Data read from the socket but not yet handled.
 pub(crate) struct Inbox {
-    /// Frames begin at multiples of 8, and so does the memory, as `malloc` gives it.
+    /// Frames start at multiples of 8, and `malloc` aligns the buffer accordingly.
     pub(crate) bytes: Vec<u8>,
     start: usize,
     end: usize,
@@ -83,7 +82,7 @@ impl Inbox {
         Inbox { bytes: Vec::new(), start: 0, end: 0, batch: None }
     }
 
-    /// The next event; `None` if there is none and nobody waits for it.
+    /// The next event; `None` if there is none and the read is non-blocking.
     pub(crate) fn next(
         &mut self,
         stream: &UnixStream,
@@ -146,7 +145,7 @@ impl Inbox {
         }
     }
 
-    /// The last message of a sender has been handled.
+    /// Marks the last message of a batch as handled.
     pub(crate) fn handled(&mut self) {
         self.batch.take_if(|sender| sender.left == 0);
     }
@@ -156,14 +155,14 @@ impl Inbox {
         head.and_then(|head| frame::read_head(*head)).ok_or(CS::Library.into())
     }
 
-    /// Whether `wanted` bytes are there, after reading if necessary.
+    /// Whether `wanted` bytes are buffered, after reading if necessary.
     fn has(&mut self, stream: &UnixStream, wanted: usize, manner: Manner) -> Result<bool, Error> {
         while self.end - self.start < wanted {
             if self.start > 0 {
                 self.bytes.copy_within(self.start..self.end, 0);
                 (self.start, self.end) = (0, self.end - self.start);
             }
-            // Whatever is read beyond a large message would have to be moved before the next one.
+            // Reading past a large message would require moving the excess before the next one.
             let size = if manner.greedy { wanted.max(READ) } else { wanted };
             if self.bytes.len() < size {
                 self.bytes.resize(size, 0);
@@ -182,7 +181,7 @@ impl Inbox {
     }
 }
 
-/// Reads exactly this much.
+/// Fills `bytes` completely.
 pub(crate) fn read_exact(stream: &UnixStream, mut bytes: &mut [u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match recv(stream.as_raw_fd(), bytes, MsgFlags::empty()) {

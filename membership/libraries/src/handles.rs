@@ -1,4 +1,4 @@
-//! Numbers by which programs name what they have opened.
+//! Numeric handles for objects opened by the client.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use membership_api::CS;
 
 use crate::calls::Error;
 
-/// What has been opened, by number. None is used twice.
+/// Open objects by handle. Handles are never reused.
 pub(crate) struct Handles<T> {
     last: AtomicU64,
     all: RwLock<BTreeMap<u64, Arc<T>>>,
@@ -36,7 +36,7 @@ impl<T> Handles<T> {
         all.remove(&number).ok_or(CS::BadHandle.into())
     }
 
-    /// Removes all for which this does not hold.
+    /// Keeps only the entries that match the predicate.
     pub(crate) fn retain(&self, keep: impl Fn(&T) -> bool) {
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, value| keep(value));

@@ -1,12 +1,12 @@
-//! Corosync's client libraries, `libcpg`, `libquorum`, `libvotequorum`, `libcmap`, `libcfg` and
-//! `libcorosync_common`: programs that are linked with them work with this daemon as they are.
+//! Drop-in replacements for Corosync's client libraries: `libcpg`, `libquorum`, `libvotequorum`, `libcmap`,
+//! `libcfg` and `libcorosync_common`. Programs linked against them work unmodified.
 //!
-//! What each function does is in its manual page, and its types are in Corosync's headers. Every pointer
-//! may be null, which is an error unless the manual says otherwise; no panic gets out of here
+//! Corosync's manual pages and headers define each function's behaviour and types. Any pointer may be null,
+//! which is an error unless the manual says otherwise. Panics never cross the FFI boundary
 //! ([`calls::guard`]).
 //!
-//! The descriptor of a handle is the connection for events itself. It must be readable for as long as
-//! there is an event, so whoever asks for one event gets only that one out of the connection.
+//! A handle's file descriptor is the event socket itself. It must stay readable while events are pending, so
+//! dispatching one event reads only that event from the socket.
 
 mod calls;
 pub mod cfg;

@@ -1,5 +1,5 @@
-//! Pointers that C programs pass. Only they make values of these types, and Corosync's headers say what
-//! each must point to: so that is the contract on which everything here relies.
+//! Wrappers for pointers passed by C callers. Only callers construct these types, and Corosync's headers
+//! specify what each must point to. All unsafe code here relies on that contract.
 
 use std::ffi::{CStr, CString, c_char, c_void};
 
@@ -7,7 +7,7 @@ use membership_api::CS;
 
 use crate::calls::Error;
 
-/// Null, or memory for one or several values.
+/// A nullable pointer to writable memory for one or more values.
 #[repr(transparent)]
 pub struct Out<T>(*mut T);
 
@@ -20,58 +20,58 @@ impl<T: Copy> Out<T> {
         self.fill(&[value])
     }
 
-    /// The same if the program does not have to want it.
+    /// Writes an optional output parameter.
     pub(crate) fn put_if_wanted(&self, value: T) {
-        // Null is not wanted.
+        // Null means that the caller does not want the value.
         let _ = self.put(value);
     }
 
-    /// Writes values one after the other; the caller knows how many fit.
+    /// Writes consecutive values; the caller must ensure that they fit.
     pub(crate) fn fill(&self, values: &[T]) -> Result<(), Error> {
         if self.0.is_null() {
             return Err(CS::InvalidParam.into());
         }
         for (at, value) in values.iter().enumerate() {
-            // SAFETY: the program has room for this many values there.
+            // SAFETY: the client provides room for this many values.
             unsafe { self.0.add(at).write_unaligned(*value) };
         }
         Ok(())
     }
 
-    /// What is there, if it is both read and written.
+    /// Reads the current value of an in/out parameter.
     pub(crate) fn get(&self) -> Result<T, Error> {
         In(self.0.cast_const()).get()
     }
 }
 
-/// Null, or one or several values.
+/// A nullable pointer to one or more values.
 #[repr(transparent)]
 pub struct In<T>(*const T);
 
 impl<T: Copy> In<T> {
     pub(crate) fn get(&self) -> Result<T, Error> {
-        // SAFETY: if it is not null, there is a value.
+        // SAFETY: a non-null pointer points to a value.
         (!self.0.is_null())
             .then(|| unsafe { self.0.read_unaligned() })
             .ok_or(CS::InvalidParam.into())
     }
 
-    /// As many values as the program says there are.
+    /// Reads `count` values, as specified by the client.
     pub(crate) fn all(&self, count: usize) -> Result<Vec<T>, Error> {
         if self.0.is_null() && count > 0 {
             return Err(CS::InvalidParam.into());
         }
-        // SAFETY: the program says that there are so many.
+        // SAFETY: the client guarantees `count` values.
         Ok((0..count).map(|at| unsafe { self.0.add(at).read_unaligned() }).collect())
     }
 
-    /// The first part of a larger value.
+    /// Reinterprets a pointer to a larger struct as a pointer to its prefix.
     pub(crate) fn start_of<U>(other: &In<U>) -> In<T> {
         In(other.0.cast())
     }
 }
 
-/// Null, or text that ends with a zero.
+/// A nullable pointer to a NUL-terminated string.
 #[repr(transparent)]
 pub struct Text(*const c_char);
 
@@ -80,12 +80,12 @@ impl Text {
         self.0.is_null()
     }
 
-    /// The text. Names are ASCII, so what is not UTF-8 is not a name.
+    /// The string. Names are ASCII, so invalid UTF-8 is rejected.
     pub(crate) fn get(&self) -> Result<&str, Error> {
         if self.0.is_null() {
             return Err(CS::InvalidParam.into());
         }
-        // SAFETY: it ends with a zero, and stays as it is until the call returns.
+        // SAFETY: the string is NUL-terminated and unchanged until the call returns.
         let text = unsafe { CStr::from_ptr(self.0) };
         text.to_str().map_err(|_| CS::InvalidParam.into())
     }
@@ -111,43 +111,42 @@ impl Part {
         if self.start.is_null() || self.length > isize::MAX as usize {
             return Err(CS::InvalidParam.into());
         }
-        // SAFETY: the program says that there are so many bytes, and leaves them as they are until the
-        // call returns.
+        // SAFETY: the client guarantees this many bytes, unchanged until the call returns.
         Ok(unsafe { std::slice::from_raw_parts(self.start, self.length) })
     }
 }
 
-/// A pointer that belongs to the program, and is only kept for it.
+/// An opaque client pointer that is only stored and returned.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
 pub struct Kept(pub(crate) *mut c_void);
 
-// SAFETY: nobody here looks at what it points to.
+// SAFETY: this crate never dereferences the pointer.
 unsafe impl Send for Kept {}
-// SAFETY: the same.
+// SAFETY: as above.
 unsafe impl Sync for Kept {}
 
-/// Memory for the program, which it frees with `free`. Null if there is none.
+/// Allocates memory that the client releases with `free`. Returns null on failure.
 pub(crate) fn allocate(size: usize) -> *mut c_void {
     // SAFETY: any size is allowed.
     unsafe { libc::malloc(size.max(1)) }
 }
 
-/// Takes back what [`allocate`] has given.
+/// Frees memory returned by [`allocate`].
 pub(crate) fn free(memory: Kept) {
-    // SAFETY: the program passes only what it got, once.
+    // SAFETY: the client passes only pointers that it received, each once.
     unsafe { libc::free(memory.0) };
 }
 
-/// A copy of the text for the program, which frees it with `free`.
+/// Copies a string; the client releases it with `free`.
 pub(crate) fn text(text: &str) -> Result<*mut c_char, Error> {
     let text = CString::new(text).map_err(|_| CS::Library)?;
-    // SAFETY: it ends with a zero.
+    // SAFETY: the string is NUL-terminated.
     let copy = unsafe { libc::strdup(text.as_ptr()) };
     if copy.is_null() { Err(CS::NoMemory.into()) } else { Ok(copy) }
 }
 
-/// Texts for the program, which frees each of them and the list with `free`.
+/// Copies a list of strings; the client releases each string and the list with `free`.
 pub(crate) fn texts(all: &[String]) -> Result<*mut *mut c_char, Error> {
     let list = allocate(size_of::<*mut c_char>() * all.len()).cast::<*mut c_char>();
     if list.is_null() {
@@ -155,13 +154,13 @@ pub(crate) fn texts(all: &[String]) -> Result<*mut *mut c_char, Error> {
     }
     for (at, one) in all.iter().enumerate() {
         let copy = text(one)?;
-        // SAFETY: there is room for all of them.
+        // SAFETY: `list` has room for all entries.
         unsafe { list.add(at).write(copy) };
     }
     Ok(list)
 }
 
-/// How many bytes wait in a socket until the other side reads them.
+/// Bytes in a socket's send queue that the peer has not read yet.
 pub(crate) fn queued(socket: libc::c_int) -> usize {
     let mut bytes: libc::c_int = 0;
     // SAFETY: `bytes` is valid for writing. On an error it stays 0.

@@ -1,4 +1,4 @@
-//! `libquorum`: whether this partition has quorum, and who is in it.
+//! `libquorum`: the partition's quorum state and members.
 
 use std::ffi::{c_int, c_uint};
 
@@ -70,7 +70,7 @@ struct Quorum {
 
 static ALL: Handles<Quorum> = Handles::new();
 
-/// `QUORUM_SET`: there are rules.
+/// `QUORUM_SET`: a quorum provider is configured.
 const SET: u32 = 1;
 
 fn open(handle: &Out<u64>, model: Model, kind: &Out<u32>, context: Kept) -> Result<(), Error> {
@@ -156,7 +156,7 @@ pub extern "C" fn quorum_getquorate(handle: u64, quorate: Out<c_int>) -> u32 {
     })
 }
 
-/// What `CS_TRACK_*` ask for: to be told now, and of changes.
+/// Converts `CS_TRACK_*` flags to a tracking request.
 pub(crate) fn track(flags: c_uint) -> Request {
     const CURRENT: c_uint = 1;
     const CHANGES: c_uint = 2;

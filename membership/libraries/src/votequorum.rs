@@ -18,7 +18,7 @@ const NAME: usize = 255;
 const STATES: (u32, u32) = (1, 2);
 /// `VOTEQUORUM_INFO_QDEVICE_CAST_VOTE`.
 const CAST_VOTE: u32 = 256;
-/// What the quorum device is shown as: the name of `corosync-qdevice`.
+/// The quorum device's reported name, as used by `corosync-qdevice`.
 const DEVICE: &str = "Qdevice";
 
 /// `struct votequorum_info`.
@@ -61,7 +61,7 @@ pub struct Callbacks {
 struct Votes {
     channel: Channel,
     callbacks: Callbacks,
-    /// What `votequorum_trackstart` has got for the callbacks.
+    /// The callback context passed to `votequorum_trackstart`.
     context: AtomicU64,
 }
 
@@ -118,7 +118,7 @@ pub extern "C" fn votequorum_getinfo(handle: u64, node: c_uint, info: Out<Info>)
         let Response::State(state) = ALL.get(handle)?.channel.ask(&Request::State)? else {
             return Err(CS::Library.into());
         };
-        // 0 is the quorum device, about which each node knows the same.
+        // Node 0 is the quorum device, whose state is the same on every node.
         let id = if node == 0 { state.local } else { node };
         let node =
             state.nodes.iter().find(|node| node.id == id).ok_or(Error::from(CS::NotExist))?;
@@ -147,7 +147,7 @@ pub extern "C" fn votequorum_setexpected(handle: u64, votes: c_uint) -> u32 {
     guard(|| ALL.get(handle)?.channel.tell(&Request::ExpectVotes(votes)))
 }
 
-/// The votes of a node stand in `corosync.conf`, which all members have to change together.
+/// A node's votes are set in `corosync.conf`, which all members must change together.
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_setvotes(handle: u64, _node: c_uint, _votes: c_uint) -> u32 {
     guard(|| ALL.get(handle).and(Err(CS::NotSupported.into())))
@@ -229,8 +229,8 @@ fn call(handle: u64, name: &Text, what: DeviceCall) -> Result<(), Error> {
     ALL.get(handle)?.channel.tell(&request)
 }
 
-/// See votequorum_qdevice_register(3). It fails unless `quorum.device` in `corosync.conf` has `external: yes`,
-/// and the daemon's log says so.
+/// See votequorum_qdevice_register(3). Fails, with a message in the daemon's log, unless `quorum.device` in
+/// `corosync.conf` has `external: yes`.
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_qdevice_register(handle: u64, name: Text) -> u32 {
     guard(|| call(handle, &name, DeviceCall::Register))

@@ -1,13 +1,13 @@
-//! A node's side: connects to the witness, tells it the membership, and tells the cluster whether
-//! the witness has given it the vote.
+//! Node side of the protocol: connects to the witness, reports the membership, and notifies the cluster
+//! whether it holds the witness's vote.
 //!
-//! The driver keeps the machine's contract (`handle`, `handle_timeout`, `poll_effect`,
-//! `poll_timeout`), and passes on [`Effect::Vote`] to the other members as an ordered message. Once
-//! all of them have it, it reports that with [`Input::Told`].
+//! The driver follows the usual state machine contract (`handle`, `handle_timeout`, `poll_effect`,
+//! `poll_timeout`) and broadcasts [`Effect::Vote`] as an ordered message. Once all members have it, the
+//! driver reports [`Input::Told`].
 //!
-//! A vote expires [`Settings::heartbeat`] after the node has sent the last message that the witness
-//! has answered. The witness waits longer than that, by half, before it considers a silent node
-//! lost and gives the vote to others.
+//! The vote is a lease. It expires [`Settings::heartbeat`] after the node sent the last message that the
+//! witness answered. The witness waits 1.5 times as long before it declares a silent node lost and reassigns
+//! the vote.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -20,77 +20,67 @@ use crate::wire::{
     RingId, TieBreaker, Tls, Vote,
 };
 
-/// Pause before the next attempt to connect.
+/// Reconnect delay.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long after the previous node a node connects if all of them have a reason to. Debian's
-/// `corosync-qnetd` may crash if a node connects or disconnects during the handshake of another one.
+/// Stagger between nodes that connect at the same time. Debian's `corosync-qnetd` may crash if a node
+/// connects or disconnects during another node's handshake.
 const GAP: Duration = Duration::from_millis(100);
-/// Signs of life requested for each heartbeat interval, so that one may be late.
+/// Echo requests per heartbeat interval, so that one late reply is tolerated.
 const ECHOES: u32 = 4;
 
-/// What the configuration says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The cluster's name.
     pub cluster: String,
     /// The local node.
     pub me: NodeId,
     /// The configured nodes.
     pub nodes: Vec<NodeId>,
-    /// How the witness decides.
     pub algorithm: Algorithm,
-    /// For equal partitions.
     pub tie_breaker: TieBreaker,
-    /// Of equal partitions, the one that had the vote keeps it.
+    /// In a tie, the partition that had the vote keeps it.
     pub keep_active: bool,
-    /// Whether to use TLS.
     pub tls: Tls,
-    /// How long a vote is valid without a sign of life from the witness.
+    /// How long a vote stays valid without a reply from the witness.
     pub heartbeat: Duration,
-    /// How long connecting may take, up to the witness's consent.
+    /// Timeout for connecting, including the handshake.
     pub connect_timeout: Duration,
-    /// The node's own checks.
+    /// The node's heuristics.
     pub checks: Option<Checks>,
 }
 
-/// When the node runs its own checks, and for how long at most.
+/// Schedule and timeouts for the heuristics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checks {
-    /// For those at regular times.
+    /// Timeout for periodic runs.
     pub timeout: Duration,
-    /// For those after a change of the membership, or once the witness is connected.
+    /// Timeout for runs after a membership change or after connecting to the witness.
     pub sync_timeout: Duration,
-    /// Pause between regular ones; `None`: there are none.
+    /// Interval between periodic runs; `None` disables them.
     pub interval: Option<Duration>,
 }
 
-/// What the machine is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The ring has new members. Votes for the previous ring do not count any more.
+    /// A new ring was installed. Votes for the previous ring no longer count.
     Ring {
-        /// The ring.
         ring: RingId,
-        /// Its members.
         members: Vec<NodeId>,
     },
     /// Whether the partition has quorum.
     Quorate(bool),
-    /// The configuration has these nodes now.
+    /// The configured node list changed.
     Configured(Vec<NodeId>),
-    /// The cluster has another witness, or other settings for it. All members have stopped to count
-    /// the votes of the former one; [`Input::Ring`] follows.
+    /// The witness or its settings changed. All members have stopped counting the old witness's votes;
+    /// [`Input::Ring`] follows.
     Replaced(Box<Settings>),
-    /// All members know, and act accordingly, what [`Effect::Vote`] said.
+    /// All members have received and applied an [`Effect::Vote`].
     Told {
-        /// As in the effect.
         ring: RingId,
-        /// As in the effect.
         vote: bool,
     },
-    /// The connection that [`Effect::Connect`] asked for is there.
+    /// The connection requested by [`Effect::Connect`] is established.
     Connected,
-    /// TLS has begun.
+    /// The TLS handshake has completed.
     Secured,
     /// The connection has failed or ended, for this reason.
     Closed(String),
@@ -100,39 +90,34 @@ pub enum Input {
     Checked(bool),
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Connect to the witness.
     Connect,
-    /// Begin TLS, after everything has been sent.
+    /// Start TLS after flushing pending output.
     StartTls,
-    /// Send data.
     Send(Vec<u8>),
     /// Close the connection, or stop connecting; [`Input::Closed`] must not follow.
     Close,
-    /// Tell all members whether this node has the witness's vote in this ring.
+    /// Notify all members whether this node has the witness's vote in this ring.
     Vote {
-        /// The ring.
         ring: RingId,
-        /// Whether it has the vote.
         vote: bool,
     },
-    /// Run the node's own checks, instead of those that may still be running. They fail if they
-    /// take longer than this.
+    /// Run the heuristics with this timeout, replacing any run in progress. A timeout counts as failure.
     Check(Duration),
-    /// Something that an administrator should know.
     Notice(Notice),
 }
 
-/// What an administrator should know.
+/// An event to log for the administrator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The witness has accepted this node.
     Connected,
     /// The witness cannot be reached, or the connection has ended.
     Lost(String),
-    /// This node has the vote, or does not.
+    /// This node gained or lost the vote.
     Vote(bool),
 }
 
@@ -155,10 +140,10 @@ enum Link {
     /// Waiting for the reply to the first message.
     Greeting,
     StartingTls,
-    /// Waiting for the witness's consent.
+    /// Waiting for the witness to accept this node.
     Introducing,
     Up,
-    /// To be closed once the members know that this node does not have the vote.
+    /// Closing, once the members know that this node no longer has the vote.
     Ending,
 }
 
@@ -173,46 +158,44 @@ pub struct Status {
     pub secured: bool,
     /// The last ring.
     pub ring: RingId,
-    /// Its members.
     pub members: Vec<NodeId>,
     /// Whether the partition has quorum.
     pub quorate: bool,
     /// Whether this node has the vote; `None` if that is not decided.
     pub vote: Option<bool>,
-    /// The result of the last checks.
+    /// The last heuristics result.
     pub heuristics: Heuristics,
-    /// Time of the connection.
     pub connected_at: Option<Instant>,
-    /// Time of the last sign of life.
+    /// When the witness last replied.
     pub heard_at: Option<Instant>,
 }
 
-/// The machine.
+/// The client state machine.
 #[derive(Clone, Debug)]
 pub struct Client {
     settings: Settings,
     link: Link,
-    /// When connecting takes too long.
+    /// Connect deadline.
     connect_by: Instant,
     reader: Reader,
     seq: u32,
     secured: bool,
     ring: Option<(RingId, Vec<NodeId>)>,
     quorate: bool,
-    /// What this node has said in this ring, and whether the members know it.
+    /// The vote this node announced in this ring, and whether the members have received it.
     vote: Option<(bool, bool)>,
-    /// Numbers of decisions that this node confirms once the members know them.
+    /// Sequence numbers of decisions to acknowledge once the members have received them.
     unconfirmed: Vec<Option<u32>>,
-    /// When the last message was sent that the witness has answered.
+    /// Send time of the last message that the witness answered.
     fresh: Instant,
-    /// Requests for a sign of life, with the time of each.
+    /// Outstanding echo requests and their send times.
     echoes: VecDeque<(u32, Instant)>,
     next_echo: Instant,
     heuristics: Heuristics,
     next_check: Option<Instant>,
-    /// The running checks are for the membership, which is sent with their result.
+    /// The running heuristics belong to a membership report, which is sent with their result.
     check_for_members: bool,
-    /// The last reason why there is no connection, so that it is reported once.
+    /// The last connection error, kept to report it only once.
     trouble: Option<String>,
     connected_at: Option<Instant>,
     heard_at: Option<Instant>,
@@ -220,7 +203,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A node that waits for its first ring before it connects.
+    /// Creates a client that connects once it has its first ring.
     pub fn new(settings: Settings) -> Client {
         Client {
             settings,
@@ -246,7 +229,6 @@ impl Client {
         }
     }
 
-    /// The next thing to do.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -267,12 +249,10 @@ impl Client {
         }
     }
 
-    /// What the configuration says now.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The state for tools.
     pub fn status(&self) -> Status {
         let (ring, members) = self.ring.clone().unwrap_or_default();
         Status {
@@ -289,7 +269,6 @@ impl Client {
         }
     }
 
-    /// Takes an input.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Ring { ring, members } => self.new_ring(now, ring, members),
@@ -361,12 +340,12 @@ impl Client {
         self.vote = None;
         match self.link {
             Link::Up => self.check(true),
-            // Nothing is to be expected from the witness now, so nobody has to wait for it.
+            // No reply can be expected from the witness now, so do not make the members wait.
             _ => self.say(false),
         }
     }
 
-    /// Runs the checks, or continues without them if there are none.
+    /// Runs the heuristics, or proceeds directly if there are none.
     fn check(&mut self, for_members: bool) {
         let Some(checks) = self.settings.checks else {
             if for_members {
@@ -390,7 +369,7 @@ impl Client {
         if std::mem::take(&mut self.check_for_members) {
             self.send_members();
         } else if self.heuristics != before && self.settings.algorithm != Algorithm::Lms {
-            // With `lms` the witness may then give a vote to others without taking back this one.
+            // With `lms`, the witness may then vote for another partition without revoking this vote.
             self.send(Message::HeuristicsChange(self.heuristics));
         }
     }
@@ -408,7 +387,7 @@ impl Client {
         }
     }
 
-    /// Tells the members whether this node has the vote.
+    /// Notifies the members whether this node has the vote.
     fn say(&mut self, vote: bool) {
         let Some((ring, _)) = self.ring else { return };
         if self.vote.is_none_or(|(said, _)| said != vote) {
@@ -418,8 +397,8 @@ impl Client {
         }
     }
 
-    /// Closes the connection, but not before the members know that this node does not have the
-    /// vote: the witness may give it to others as soon as the connection is closed.
+    /// Closes the connection, but only after the members know that this node has lost the vote. The witness
+    /// may reassign it as soon as the connection closes.
     fn end(&mut self, now: Instant, reason: &str) {
         self.trouble(reason);
         self.link = Link::Ending;
@@ -450,7 +429,7 @@ impl Client {
     }
 
     fn down(&mut self, now: Instant) {
-        // Those that did not get a connection keep their distance.
+        // Nodes whose connection attempt failed are already staggered.
         let turn = if self.connected_at.is_some() { self.turn() } else { Duration::ZERO };
         self.link = Link::Down(now + RETRY + turn);
         self.reader = Reader::default();
@@ -499,8 +478,8 @@ impl Client {
             }
             (Link::Up, Message::VoteInfo { ring, vote }) => {
                 self.decided(ring, vote);
-                // The witness gives the vote to others once this node has confirmed that it lost
-                // it, so the members have to know first.
+                // The witness reassigns the vote once this node acknowledges the loss, so the members must be
+                // notified first.
                 match self.vote {
                     Some((_, true)) => self.reply(frame.seq, Message::VoteInfoReply),
                     _ => self.unconfirmed.push(frame.seq),
@@ -572,7 +551,7 @@ impl Client {
         }
     }
 
-    /// The nodes connect one after the other, and all within [`RETRY`].
+    /// This node's stagger delay. Nodes connect one at a time, all within [`RETRY`].
     fn turn(&self) -> Duration {
         let nodes = &self.settings.nodes;
         let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
@@ -580,14 +559,14 @@ impl Client {
         GAP.min(RETRY / count(nodes.len()).max(1)) * before
     }
 
-    /// Connects again, as soon as it is this node's turn.
+    /// Reconnects after this node's stagger delay.
     fn replaced(&mut self, now: Instant, settings: Settings) {
         self.settings = settings;
         if !matches!(self.link, Link::Down(_)) {
             self.effects.push_back(Effect::Close);
         }
         self.down(now);
-        // The other nodes are closing their connections as well, which the first one must not meet.
+        // Add a gap so that the first node does not connect while the others are disconnecting.
         self.link = Link::Down(now + GAP + self.turn());
         self.trouble = None;
         self.heuristics = Heuristics::Undefined;
@@ -607,7 +586,7 @@ impl Client {
         match vote {
             Vote::Ack => self.say(true),
             Vote::Nack => self.say(false),
-            // The witness gives the vote to nobody else without taking it back first.
+            // The witness always revokes the vote before reassigning it.
             Vote::AskLater | Vote::WaitForReply | Vote::NoChange => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Which partition gets the vote: the algorithms, as functions of what the connected nodes say.
+//! The algorithms that choose the winning partition, as pure functions of the connected nodes' reports.
 
 use std::collections::BTreeSet;
 
@@ -6,23 +6,20 @@ use membership_base::NodeId;
 
 use crate::wire::{Heuristics, RingId, TieBreaker};
 
-/// What a connected node has said.
+/// The state reported by a connected node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Its id.
     pub id: NodeId,
-    /// Its ring.
     pub ring: RingId,
-    /// The members of its partition; empty if it has not said that yet.
+    /// The members of its partition; empty until reported.
     pub members: BTreeSet<NodeId>,
-    /// The nodes in its configuration; empty if it has not said that yet.
+    /// The nodes in its configuration; empty until reported.
     pub configured: BTreeSet<NodeId>,
-    /// The result of its checks.
     pub heuristics: Heuristics,
 }
 
-/// Whether the nodes agree on who is with whom. While they do not, some have not noticed a change
-/// yet, and nothing can be decided.
+/// Whether the nodes agree on the partitions. Until they do, some have not yet detected a change, and no
+/// decision is possible.
 pub fn is_stable(voters: &[Voter]) -> bool {
     let agree = |a: &Voter, b: &Voter| {
         let related = a.members.contains(&b.id) || b.members.contains(&a.id);
@@ -37,9 +34,10 @@ pub fn is_stable(voters: &[Voter]) -> bool {
 struct Partition<'a> {
     members: &'a BTreeSet<NodeId>,
     connected: usize,
-    /// Connected nodes, plus those whose checks pass, less those whose checks fail.
+    /// Number of connected nodes, plus one for each with passing heuristics, minus one for each with failing
+    /// heuristics.
     score: i64,
-    /// Whether the vote was given to one of its connected nodes last.
+    /// Whether one of its connected nodes held the vote last.
     active: bool,
 }
 
@@ -71,11 +69,11 @@ fn is_preferred(members: &BTreeSet<NodeId>, of: &BTreeSet<NodeId>, breaker: TieB
     node.is_some_and(|id| members.contains(&id))
 }
 
-/// `ffsplit`: the partition with more than half of the configured nodes. Of two halves, the one with
-/// the higher score, then with more connected nodes, then (with `keep_active`) the one that had the
-/// vote, then the one with the tie breaker's node.
+/// `ffsplit`: chooses the partition with more than half of the configured nodes. An even split is decided by
+/// the higher score, then by more connected nodes, then (with `keep_active`) by which half had the vote, then
+/// by the tie-breaker node.
 ///
-/// `active` are the nodes that the vote was given to last.
+/// `active` lists the nodes that held the vote last.
 pub fn ffsplit(
     voters: &[Voter],
     active: &BTreeSet<NodeId>,
@@ -93,11 +91,10 @@ pub fn ffsplit(
     best.map(|p| p.members.clone())
 }
 
-/// `lms`: of the partitions with connected nodes, the one that has the vote keeps it. If several had
-/// it, or none, the one with the highest score gets it, then the one with the most connected nodes,
-/// then the one with the tie breaker's node.
+/// `lms`: among partitions with connected nodes, the one that has the vote keeps it. If several or none had
+/// it, the highest score wins, then the most connected nodes, then the tie-breaker node.
 ///
-/// `active` are the nodes that the vote was given to last.
+/// `active` lists the nodes that held the vote last.
 pub fn lms(
     voters: &[Voter],
     active: &BTreeSet<NodeId>,

@@ -1,11 +1,12 @@
-//! A program such as `corosync-qdevice` that connects to the witness instead of the daemon.
+//! Support for an external program, such as `corosync-qdevice`, that connects to the witness instead of the
+//! daemon.
 //!
-//! It registers under a name, and says again and again whether this node has the witness's vote
-//! (votequorum_qdevice_poll(3)). The driver passes on what [`External::poll_vote`] gives to the other
+//! The program registers under a name and periodically reports whether this node has the witness's vote
+//! (votequorum_qdevice_poll(3)). The driver broadcasts the result of [`External::poll_vote`] to the other
 //! members, as it does for a [`Client`](crate::client::Client).
 //!
-//! The invariant of this crate does not hold for such votes: the program may notice too late that the
-//! witness has given it up.
+//! This crate's invariant does not hold for such votes: the program may detect too late that the witness has
+//! declared it lost.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,16 +15,16 @@ use membership_base::Instant;
 
 use crate::wire::RingId;
 
-/// What the configuration says about the quorum device.
+/// Quorum device settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Stands for all that is configured for it.
+    /// Fingerprint of all device settings.
     pub identity: u64,
-    /// Whether a program connects to the witness. Otherwise the daemon does.
+    /// Whether an external program connects to the witness instead of the daemon.
     pub is_external: bool,
-    /// How long what the program says is valid.
+    /// How long the program's vote stays valid.
     pub timeout: Duration,
-    /// How long it may take to say something about a new ring.
+    /// Timeout for the program's first vote in a new ring.
     pub sync_timeout: Duration,
 }
 
@@ -34,36 +35,35 @@ pub enum Refusal {
     NoDevice,
     /// The daemon connects to the witness itself.
     NotExternal,
-    /// A program is registered already.
+    /// Another program is already registered.
     Taken,
-    /// None is registered.
     NotRegistered,
-    /// It is registered under another name.
+    /// The program is registered under another name.
     OtherName,
-    /// The vote is for a ring that has ended.
+    /// The vote is for an earlier ring.
     OtherRing,
 }
 
-/// The machine.
+/// State machine for an external quorum device.
 #[derive(Clone, Debug, Default)]
 pub struct External {
     settings: Option<Settings>,
-    /// The connection of the program that has registered, and the name.
+    /// Connection id and name of the registered program.
     program: Option<(u64, String)>,
-    /// The ring as programs know it.
+    /// The ring id shown to programs.
     shown: RingId,
-    /// The same as the members call it in votes, which is otherwise once the device was replaced.
+    /// The ring id that members use in votes. Differs from `shown` after the device was replaced.
     ring: Option<RingId>,
-    /// What the members have been told in this ring.
+    /// The vote announced to the members in this ring.
     said: Option<bool>,
-    /// When the program has been silent for too long.
+    /// Deadline for the program's next poll.
     until: Option<Instant>,
     votes: VecDeque<(RingId, bool)>,
 }
 
 impl External {
-    /// The members have adopted a configuration. If it has another device, [`External::renewed`] follows,
-    /// and this returns the connection of a program that has to end: it still uses the former one.
+    /// Applies a new configuration. If the device changed, [`External::renewed`] follows, and this returns
+    /// the connection of a program that must be disconnected because it still uses the old device.
     pub fn configure(&mut self, settings: Option<Settings>) -> Option<u64> {
         if std::mem::replace(&mut self.settings, settings) == settings {
             return None;
@@ -72,7 +72,7 @@ impl External {
         self.program.take().map(|(connection, _)| connection)
     }
 
-    /// What the members call the ring in votes. It is of interest only after the device was replaced.
+    /// Sets the ring id that members use in votes. Only relevant after the device was replaced.
     pub fn renewed(&mut self, ring: RingId) {
         if self.ring.is_none() {
             self.ring = Some(ring);
@@ -80,20 +80,20 @@ impl External {
         }
     }
 
-    /// There is a new ring, of which programs are told.
+    /// Handles a new ring that is announced to programs.
     pub fn new_ring(&mut self, now: Instant, ring: RingId) {
         (self.shown, self.ring, self.said) = (ring, Some(ring), None);
         match self.settings.filter(|_| self.until.is_some()) {
             Some(settings) => self.until = Some(now + settings.sync_timeout),
-            // Nobody has to wait for a program that is silent, or not there.
+            // Do not make the members wait for a program that is silent or absent.
             None => self.say(false),
         }
     }
 
-    /// A program registers.
+    /// Registers a program.
     ///
     /// # Errors
-    /// If it may not.
+    /// If no external device is configured or a program is already registered.
     pub fn register(&mut self, connection: u64, name: &str) -> Result<(), Refusal> {
         if !self.settings.ok_or(Refusal::NoDevice)?.is_external {
             return Err(Refusal::NotExternal);
@@ -108,26 +108,26 @@ impl External {
     /// Checks that a program is registered under this name.
     ///
     /// # Errors
-    /// If none is.
+    /// If no program is registered under this name.
     pub fn check(&self, name: &str) -> Result<(), Refusal> {
         let (_, known) = self.program.as_ref().ok_or(Refusal::NotRegistered)?;
         if known == name { Ok(()) } else { Err(Refusal::OtherName) }
     }
 
-    /// The program gets another name.
+    /// Renames the registered program.
     ///
     /// # Errors
-    /// If none is registered under the old one.
+    /// If no program is registered under the old name.
     pub fn rename(&mut self, old: &str, new: String) -> Result<(), Refusal> {
         self.check(old)?;
         self.program = self.program.take().map(|(connection, _)| (connection, new));
         Ok(())
     }
 
-    /// The program says whether this node has the vote in a ring.
+    /// Records whether this node has the vote in a ring, as reported by the program.
     ///
     /// # Errors
-    /// If it is not registered, or has not been told of the present ring yet.
+    /// If the program is not registered or does not know the current ring yet.
     pub fn vote(
         &mut self,
         now: Instant,
@@ -144,10 +144,10 @@ impl External {
         Ok(())
     }
 
-    /// The program is to be registered no longer.
+    /// Unregisters the program.
     ///
     /// # Errors
-    /// If none is registered under this name.
+    /// If no program is registered under this name.
     pub fn unregister(&mut self, name: &str) -> Result<(), Refusal> {
         self.check(name)?;
         self.program = None;
@@ -155,7 +155,7 @@ impl External {
         Ok(())
     }
 
-    /// A connection has ended. If it was that of the program, the witness gives its vote to others now.
+    /// Handles a closed connection. If it was the program's, the witness now reassigns its vote.
     pub fn disconnected(&mut self, connection: u64) {
         if self.program.take_if(|(own, _)| *own == connection).is_some() {
             self.expire();
@@ -167,7 +167,7 @@ impl External {
         self.until
     }
 
-    /// Returns whether the program has just been silent for too long.
+    /// Returns whether the program has just timed out.
     pub fn handle_timeout(&mut self, now: Instant) -> bool {
         let is_over = self.until.is_some_and(|at| at <= now);
         if is_over {
@@ -176,7 +176,7 @@ impl External {
         is_over
     }
 
-    /// What to tell all members next: a ring, and whether this node has the vote in it.
+    /// The next vote to broadcast: a ring, and whether this node has the vote in it.
     pub fn poll_vote(&mut self) -> Option<(RingId, bool)> {
         self.votes.pop_front()
     }

@@ -1,18 +1,17 @@
-//! The protocol between the nodes of a cluster and a witness: a host outside of the cluster whose
-//! vote decides which part continues if the nodes lose contact.
+//! The protocol between cluster nodes and a witness: an external host whose vote decides which partition
+//! continues after a network split.
 //!
-//! It is the protocol of `corosync-qdevice` and `corosync-qnetd` (corosync-qdevice(8),
-//! corosync-qnetd(8)), so either side works with the established program on the other one.
+//! This is the protocol of `corosync-qdevice` and `corosync-qnetd` (corosync-qdevice(8), corosync-qnetd(8)),
+//! so each side interoperates with its Corosync counterpart.
 //!
 //! - [`wire`]: the messages.
-//! - [`client`]: a node's side.
-//! - [`external`]: what the daemon does instead if another program takes that side.
-//! - [`server`]: the witness's side; [`decision`] has its algorithms.
+//! - [`client`]: the node side.
+//! - [`external`]: the daemon's part when another program acts as the node side.
+//! - [`server`]: the witness side; [`decision`] has its algorithms.
 //!
-//! Invariant of a node's side: while a node says that it has the witness's vote, the witness still
-//! considers it connected and has not given the vote to anybody else. So a node gives the vote up
-//! before the witness can have given up the connection, and confirms that it lost the vote only
-//! after the whole partition knows.
+//! Invariant: while a node claims the witness's vote, the witness still considers it connected and has not
+//! reassigned the vote. A node therefore releases the vote before the witness can time out the connection,
+//! and acknowledges a lost vote only after its whole partition has been notified.
 
 #![forbid(unsafe_code)]
 

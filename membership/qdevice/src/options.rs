@@ -1,7 +1,6 @@
-//! The options of a message: a type and a length of 16 bits each, and a value. All numbers are
-//! big-endian.
+//! Message options, as TLV: 16-bit type, 16-bit length, value. All numbers are big-endian.
 
-/// Types of options. The protocol never changes their numbers.
+/// Option types. The protocol keeps these numbers stable.
 pub(crate) mod kind {
     pub(crate) const SEQUENCE: u16 = 0;
     pub(crate) const CLUSTER: u16 = 1;
@@ -26,7 +25,7 @@ pub(crate) mod kind {
     pub(crate) const TIE_BREAKER: u16 = 21;
     pub(crate) const HEURISTICS: u16 = 22;
     pub(crate) const KEEP_ACTIVE: u16 = 23;
-    /// All types are below this one.
+    /// Exclusive upper bound of the option types.
     pub(crate) const END: u16 = 24;
 }
 
@@ -35,8 +34,7 @@ pub(crate) mod kind {
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 
 impl Writer {
-    /// A value that is longer than the protocol allows is cut; callers only have such values if the
-    /// cluster's name is longer than 64 KiB.
+    /// Truncates values that exceed the protocol limit, which only happens with a cluster name over 64 KiB.
     pub(crate) fn bytes(&mut self, kind: u16, value: &[u8]) -> &mut Writer {
         let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
         self.0.extend(kind.to_be_bytes());
@@ -67,7 +65,7 @@ impl Writer {
 pub(crate) struct Options<'a>(Vec<(u16, &'a [u8])>);
 
 impl<'a> Options<'a> {
-    /// `None` if a length is wrong.
+    /// Returns `None` if a length is invalid.
     pub(crate) fn read(mut rest: &'a [u8]) -> Option<Options<'a>> {
         let mut all = Vec::new();
         while !rest.is_empty() {
@@ -90,7 +88,7 @@ impl<'a> Options<'a> {
         self.all(kind).last()
     }
 
-    /// `Some(None)` if the value has another length.
+    /// Returns `Some(None)` if the value has the wrong length.
     pub(crate) fn array<const N: usize>(&self, kind: u16) -> Option<Option<[u8; N]>> {
         self.get(kind).map(|value| value.try_into().ok())
     }

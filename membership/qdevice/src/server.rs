@@ -1,12 +1,12 @@
-//! The witness's side: knows the connected nodes of all clusters, and gives each cluster's vote to
+//! Witness side of the protocol: tracks the connected nodes of all clusters and grants each cluster's vote to
 //! one partition.
 //!
-//! The vote moves in two steps: first all nodes that do not get it are told, and only once they have
-//! confirmed that, the others. So no two partitions have it at the same time. A node that does not
-//! confirm holds this up until its connection is given up, and by then it has given up its vote.
+//! The vote moves in two phases. It is first revoked from all losing nodes, and granted to the winners only
+//! after the losers have acknowledged, so two partitions never hold it at once. A node that does not
+//! acknowledge blocks the transfer until its connection times out, by which time it has released the vote.
 //!
-//! Everything is bounded: connections ([`Settings::connections_max`]), a message's size, and the time
-//! in which a node has to be heard.
+//! The number of connections ([`Settings::connections_max`]), the message size and the idle time are all
+//! bounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -20,95 +20,78 @@ use crate::wire::{
     Vote,
 };
 
-/// Time to introduce itself.
+/// Handshake timeout.
 const INIT_MAX: Duration = Duration::from_secs(10);
 /// Heartbeat intervals that are accepted, in milliseconds.
 const HEARTBEATS: std::ops::RangeInclusive<u32> = 1000..=120_000;
-/// Nodes that a cluster may have.
+/// Maximum nodes per cluster.
 const NODES_MAX: usize = 256;
 
-/// A connection, as the driver numbers them.
+/// A connection id, assigned by the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
-/// How the witness is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Whether it uses TLS.
     pub tls: Tls,
     /// Whether nodes need a certificate with the name of their cluster.
     pub certificate_required: bool,
-    /// `keep_active_partition_tie_breaker` of nodes that do not say whether they want it.
+    /// Default `keep_active_partition_tie_breaker` for nodes that do not set it.
     pub keep_active: bool,
-    /// Connections at the same time; further ones are closed.
+    /// Maximum concurrent connections; further ones are closed.
     pub connections_max: usize,
 }
 
-/// What has happened on a connection.
+/// An event on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// It is new.
     Opened {
-        /// Of the other side, for people.
+        /// Peer address, for display.
         address: String,
     },
-    /// TLS has begun.
+    /// The TLS handshake has completed.
     Secured {
         /// The name in the node's certificate, if it has sent one.
         name: Option<String>,
     },
-    /// Data has arrived.
     Received(Vec<u8>),
-    /// It has ended.
     Closed,
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send data.
     Send(ConnectionId, Vec<u8>),
-    /// Begin TLS.
     StartTls(ConnectionId),
-    /// Close the connection after everything was sent; [`Input::Closed`] must not follow.
+    /// Close the connection after flushing; [`Input::Closed`] must not follow.
     Close(ConnectionId),
-    /// Something that an administrator should know.
     Notice(Notice),
 }
 
-/// What an administrator should know.
+/// An event to log for the administrator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A node was accepted.
     Joined {
-        /// Its cluster.
         cluster: String,
-        /// The node.
         node: NodeId,
-        /// The address that it connects from.
         address: String,
     },
     /// A node's connection has ended.
     Left {
-        /// Its cluster.
         cluster: String,
-        /// The node.
         node: NodeId,
-        /// The reason for the end.
         reason: String,
     },
     /// A connection was refused.
     Refused {
-        /// The other side's address.
         address: String,
-        /// The reason for the refusal.
         reason: String,
     },
     /// The vote was given to a partition.
     Vote {
-        /// The cluster.
         cluster: String,
-        /// The partition; nobody has the vote if it is empty.
+        /// The winning partition; empty if no partition has the vote.
         members: BTreeSet<NodeId>,
     },
 }
@@ -139,28 +122,26 @@ impl fmt::Display for Notice {
 /// A node that was accepted, as tools show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// How it has introduced itself.
+    /// The node's handshake parameters.
     pub init: Init,
     /// `keep_active_partition_tie_breaker`.
     pub keep_active: bool,
-    /// What it has said since.
+    /// The state the node has reported since.
     pub voter: Voter,
-    /// The version of its configuration.
     pub config_version: Option<u64>,
-    /// What it was told last.
+    /// The last vote sent to the node.
     pub vote: Option<Vote>,
-    /// The number of the last decision that it was told.
+    /// Sequence number of the last decision sent to the node.
     told: u32,
-    /// Whether it has confirmed that one.
+    /// Whether the node has acknowledged that decision.
     confirmed: bool,
 }
 
 /// A connection, as tools show it.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// Where it comes from.
+    /// Peer address.
     pub address: String,
-    /// Whether it uses TLS.
     pub secured: bool,
     /// The name in the node's certificate.
     pub certificate: Option<String>,
@@ -168,32 +149,32 @@ pub struct Connection {
     pub node: Option<Node>,
     cluster: Option<String>,
     reader: Reader,
-    /// When it is given up unless something is heard.
+    /// Idle deadline.
     until: Instant,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
-    /// Everything was said, or the nodes do not agree on their partitions.
+    /// All decisions have been sent, or the nodes disagree on their partitions.
     #[default]
     Idle,
-    /// Those that do not get the vote are told.
+    /// The vote is being revoked from the losing nodes.
     TakingBack,
-    /// The same, and nobody gets the vote before this time.
+    /// Like `TakingBack`, but the vote is not granted before this time.
     HeldUp(Instant),
 }
 
 #[derive(Clone, Debug, Default)]
 struct Cluster {
     nodes: BTreeMap<NodeId, ConnectionId>,
-    /// The partition that the vote was given to last.
+    /// The partition that was last granted the vote.
     active: BTreeSet<NodeId>,
-    /// The partition that gets it now.
+    /// The partition chosen to get it next.
     chosen: BTreeSet<NodeId>,
     phase: Phase,
 }
 
-/// The machine.
+/// The witness state machine.
 #[derive(Clone, Debug)]
 pub struct Server {
     settings: Settings,
@@ -204,7 +185,6 @@ pub struct Server {
 }
 
 impl Server {
-    /// A witness that has just started.
     pub fn new(settings: Settings, now: Instant) -> Server {
         Server {
             settings,
@@ -215,7 +195,6 @@ impl Server {
         }
     }
 
-    /// The next thing to do.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -229,7 +208,7 @@ impl Server {
         self.connections.values().map(|c| c.until).chain(held_up).min()
     }
 
-    /// The connections of all clusters, by the clusters' names; within a cluster by node id.
+    /// Connections by cluster name, sorted by node id within a cluster.
     pub fn clusters(&self) -> impl Iterator<Item = (&str, Vec<&Connection>)> {
         self.clusters.iter().map(|(name, cluster)| {
             let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id));
@@ -237,12 +216,10 @@ impl Server {
         })
     }
 
-    /// How many connections there are.
     pub fn connections(&self) -> usize {
         self.connections.len()
     }
 
-    /// Takes what has happened on a connection.
     pub fn handle(&mut self, now: Instant, id: ConnectionId, input: Input) {
         match input {
             Input::Opened { address } => self.opened(now, id, address),
@@ -321,7 +298,7 @@ impl Server {
         }
     }
 
-    /// Says what is wrong, and closes the connection: the sender does not work as it should.
+    /// Reports a protocol error to the peer and closes the connection.
     fn refuse(&mut self, now: Instant, id: ConnectionId, refused: Refused) {
         self.send(id, refused.seq, Message::ServerError(refused.error));
         self.drop_connection(now, id, &refused.error.to_string());
@@ -536,15 +513,15 @@ impl Server {
         Ok(())
     }
 
-    /// Decides, and returns what the node that has caused it is told at once.
+    /// Runs the decision and returns the immediate reply for the node that triggered it.
     fn decide_for(&mut self, now: Instant, id: ConnectionId) -> Vote {
         let name = self.connections.get(&id).and_then(|c| c.cluster.clone());
         let decided = name.is_some_and(|name| self.decide(now, &name));
         if decided { Vote::NoChange } else { Vote::WaitForReply }
     }
 
-    /// Chooses the partition that gets the vote, and tells the others that they do not. Returns false
-    /// if the nodes do not agree on their partitions yet.
+    /// Chooses the winning partition and revokes the vote from the others. Returns false if the nodes do not
+    /// agree on their partitions yet.
     fn decide(&mut self, now: Instant, name: &str) -> bool {
         let Some(cluster) = self.clusters.get_mut(name) else { return false };
         let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id));
@@ -568,7 +545,7 @@ impl Server {
         true
     }
 
-    /// Gives the vote to the chosen partition, once nobody else can have it.
+    /// Grants the vote to the chosen partition once no other node can hold it.
     fn give(&mut self, now: Instant, name: &str) {
         let Some(cluster) = self.clusters.get(name) else { return };
         let trusted_at = self.trusted_at(cluster);
@@ -600,8 +577,8 @@ impl Server {
         self.tell(name, Vote::Ack);
     }
 
-    /// Before the witness was restarted, it may have given the vote to nodes that are not connected.
-    /// These have given it up at this time.
+    /// The time by which any vote granted before the witness restarted has expired on nodes that have not
+    /// reconnected.
     fn trusted_at(&self, cluster: &Cluster) -> Instant {
         let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id)?.node.as_ref());
         let all =
@@ -611,8 +588,8 @@ impl Server {
         self.started + Duration::from_millis(longest.into())
     }
 
-    /// Tells all nodes that get this vote. One that has yet to say who its members are does not expect
-    /// it, and corosync-qdevice would give up; it is told once it has.
+    /// Sends this vote to all affected nodes. A node that has not reported its members yet is notified after
+    /// it has, because corosync-qdevice disconnects on an unexpected vote.
     fn tell(&mut self, name: &str, vote: Vote) {
         let Some(cluster) = self.clusters.get(name) else { return };
         for (id, at) in &cluster.nodes {
@@ -631,7 +608,7 @@ impl Server {
     }
 }
 
-/// How long a node may be silent. It gives up its vote after one heartbeat interval.
+/// Idle timeout for a node, which releases its own vote after one heartbeat interval.
 fn patience(init: &Init) -> Duration {
     Duration::from_millis(init.heartbeat_ms.into()) * 3 / 2
 }

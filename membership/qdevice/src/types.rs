@@ -1,15 +1,15 @@
-//! The values in messages, with the words that the established tools have for them.
+//! Value types used in messages, with the names that Corosync's tools display.
 
 use std::fmt;
 
 use membership_base::NodeId;
 
-/// A ring: its number, and the node that formed it.
+/// A ring id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RingId {
     /// The representative.
     pub node: NodeId,
-    /// The number.
+    /// The sequence number.
     pub seq: u64,
 }
 
@@ -22,22 +22,20 @@ impl fmt::Display for RingId {
 /// Whether a side uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tls {
-    /// No.
     Off,
-    /// If the other side does.
+    /// Use TLS if the peer supports it.
     On,
-    /// Always.
     Required,
 }
 
-/// How the witness decides.
+/// The witness's decision algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Algorithm {
     /// One vote, for one half of an even split.
     FfSplit,
-    /// Enough votes for the last node.
+    /// Last man standing: enough votes to make a single node quorate.
     Lms,
-    /// Another one, which is not supported here.
+    /// An unsupported algorithm.
     Other(u16),
 }
 
@@ -69,14 +67,14 @@ impl fmt::Display for Algorithm {
     }
 }
 
-/// Which of several equal partitions gets the vote.
+/// Selects the winner among equal partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TieBreaker {
-    /// The one with the lowest node id.
+    /// The partition with the lowest node id.
     Lowest,
-    /// The one with the highest node id.
+    /// The partition with the highest node id.
     Highest,
-    /// The one with this node.
+    /// The partition with this node.
     Node(NodeId),
 }
 
@@ -90,18 +88,18 @@ impl fmt::Display for TieBreaker {
     }
 }
 
-/// What the witness says about a node's vote.
+/// The witness's decision for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vote {
     /// The node's partition has the vote.
     Ack,
-    /// It does not.
+    /// The node's partition does not have the vote.
     Nack,
-    /// Nothing is decided; more information is needed.
+    /// Undecided; more information is needed.
     AskLater,
-    /// Nothing is decided; the witness will send its decision.
+    /// Undecided; the witness will send its decision.
     WaitForReply,
-    /// What was said before remains valid.
+    /// The previous decision still applies.
     NoChange,
 }
 
@@ -117,15 +115,15 @@ impl fmt::Display for Vote {
     }
 }
 
-/// The result of a node's own checks.
+/// The result of a node's heuristics commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Heuristics {
-    /// There are none.
+    /// No heuristics are configured.
     #[default]
     Undefined,
-    /// All have succeeded.
+    /// All commands succeeded.
     Pass,
-    /// Some have not.
+    /// At least one command failed.
     Fail,
 }
 
@@ -142,52 +140,43 @@ impl fmt::Display for Heuristics {
 /// A node's state in a list of the voting nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// It is a member.
     Member,
-    /// It is not.
     Dead,
-    /// It is about to leave.
     Leaving,
 }
 
-/// Why something was refused.
+/// A protocol error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorCode(pub u16);
 
 impl ErrorCode {
-    /// No error.
     pub const NONE: ErrorCode = ErrorCode(0);
-    /// The witness insists on TLS.
     pub const TLS_REQUIRED: ErrorCode = ErrorCode(3);
-    /// The type of a message is unknown.
     pub const UNSUPPORTED_MESSAGE: ErrorCode = ErrorCode(4);
-    /// A message is too long.
     pub const TOO_LONG: ErrorCode = ErrorCode(5);
     /// The cluster's name has to be sent first.
     pub const PREINIT_REQUIRED: ErrorCode = ErrorCode(6);
     /// An option is missing.
     pub const OPTION_MISSING: ErrorCode = ErrorCode(7);
-    /// The message does not belong here.
+    /// The message is not valid in the current state.
     pub const UNEXPECTED: ErrorCode = ErrorCode(8);
-    /// The message is malformed.
     pub const MALFORMED: ErrorCode = ErrorCode(9);
-    /// The witness has a problem of its own.
+    /// Internal error in the witness.
     pub const INTERNAL: ErrorCode = ErrorCode(10);
-    /// The node has to introduce itself first.
+    /// The node must send `Init` first.
     pub const INIT_REQUIRED: ErrorCode = ErrorCode(11);
-    /// The witness does not know the algorithm.
     pub const UNSUPPORTED_ALGORITHM: ErrorCode = ErrorCode(12);
     /// The heartbeat interval is too short or too long.
     pub const INVALID_HEARTBEAT: ErrorCode = ErrorCode(13);
-    /// The tie breaker is not that of the cluster's other nodes.
+    /// The tie breaker differs from the other nodes'.
     pub const OTHER_TIE_BREAKER: ErrorCode = ErrorCode(15);
-    /// The algorithm is not that of the cluster's other nodes.
+    /// The algorithm differs from the other nodes'.
     pub const OTHER_ALGORITHM: ErrorCode = ErrorCode(16);
     /// A node with this id is connected already.
     pub const DUPLICATE_NODE: ErrorCode = ErrorCode(17);
-    /// The sender is missing in its list of configured nodes.
+    /// The sender is missing from its own list of configured nodes.
     pub const INVALID_CONFIG_LIST: ErrorCode = ErrorCode(18);
-    /// The sender is missing in its list of members.
+    /// The sender is missing from its own member list.
     pub const INVALID_MEMBERSHIP_LIST: ErrorCode = ErrorCode(19);
 }
 

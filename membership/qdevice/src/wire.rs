@@ -1,7 +1,7 @@
-//! The messages. Each has a type of 16 bits, the length of the rest in 32 bits, and options.
+//! Message encoding: a 16-bit type, a 32-bit body length, and options.
 //!
-//! Decoding accepts any bytes: what is wrong with a message becomes the [`ErrorCode`] that the
-//! protocol has for it. Unknown options are ignored, as the protocol demands.
+//! Decoding accepts arbitrary bytes and maps each defect to the protocol's [`ErrorCode`]. Unknown options are
+//! ignored, as the protocol requires.
 
 use membership_base::NodeId;
 
@@ -10,13 +10,13 @@ pub use crate::types::{
     Algorithm, ErrorCode, Heuristics, NodeState, RingId, TieBreaker, Tls, Vote,
 };
 
-/// The longest message that either side accepts, in bytes after the header.
+/// Maximum message size in bytes, excluding the header.
 pub const MESSAGE_MAX: usize = 32 << 10;
 const HEADER: usize = 6;
-/// Messages of this type and above do not exist.
+/// Exclusive upper bound of the message types.
 const TYPES: u16 = 18;
 
-/// What a list of nodes is.
+/// The kind of a node list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum List {
     /// The configured nodes.
@@ -28,9 +28,8 @@ pub enum List {
     },
     /// The members of the sender's partition.
     Membership {
-        /// Their ring.
         ring: RingId,
-        /// The result of the sender's checks.
+        /// The sender's heuristics result.
         heuristics: Heuristics,
     },
     /// The configured nodes with their states.
@@ -51,69 +50,58 @@ impl List {
     }
 }
 
-/// How a node introduces itself.
+/// A node's handshake parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Init {
-    /// Its id.
     pub node: NodeId,
-    /// The algorithm it wants.
     pub algorithm: Algorithm,
-    /// How often it will be heard, in milliseconds.
     pub heartbeat_ms: u32,
-    /// For equal partitions.
     pub tie_breaker: TieBreaker,
-    /// Its current ring.
     pub ring: RingId,
 }
 
 /// Settings that can change while a node is connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// How often the node will be heard, in milliseconds.
     pub heartbeat_ms: Option<u32>,
-    /// `keep_active_partition_tie_breaker`: of equal partitions, the one that had the vote keeps it.
+    /// `keep_active_partition_tie_breaker`: in a tie, the partition that had the vote keeps it.
     pub keep_active: Option<bool>,
 }
 
-/// A message's contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// The first message of a node.
     Preinit {
-        /// The cluster's name.
         cluster: String,
     },
     /// The witness's reply.
     PreinitReply {
-        /// Whether it uses TLS.
         tls: Tls,
         /// Whether the node needs a certificate.
         certificate_required: bool,
     },
-    /// The node begins TLS after this message.
+    /// The node starts TLS after this message.
     StartTls,
-    /// The node introduces itself.
+    /// The node's handshake.
     Init(Init),
-    /// The witness accepts or refuses it.
+    /// The witness accepts or rejects the node.
     InitReply {
-        /// Why it refuses.
         error: ErrorCode,
-        /// The algorithms it knows.
+        /// Algorithms that the witness supports.
         algorithms: Vec<Algorithm>,
     },
     /// The witness refuses a message.
     ServerError(ErrorCode),
     /// The node changes settings.
     SetOption(Changes),
-    /// The settings now.
+    /// The resulting settings.
     SetOptionReply(Changes),
-    /// Asks for a sign of life.
+    /// Heartbeat request.
     EchoRequest,
-    /// A sign of life.
+    /// Heartbeat reply.
     EchoReply,
     /// The node sends a list.
     NodeList {
-        /// What it is.
         list: List,
         /// The nodes, with their states if it is a [`List::Quorum`].
         nodes: Vec<(NodeId, Option<NodeState>)>,
@@ -124,7 +112,6 @@ pub enum Message {
         list: u8,
         /// The ring that the vote is for.
         ring: RingId,
-        /// What it says.
         vote: Vote,
     },
     /// The node asks for a decision.
@@ -133,57 +120,51 @@ pub enum Message {
     AskForVoteReply {
         /// The ring that the vote is for.
         ring: RingId,
-        /// What it says.
         vote: Vote,
     },
     /// The witness has decided.
     VoteInfo {
         /// The ring that the vote is for.
         ring: RingId,
-        /// What it says.
         vote: Vote,
     },
-    /// The node has carried out the decision.
+    /// The node has applied the decision.
     VoteInfoReply,
-    /// The result of the node's checks has changed.
+    /// The node's heuristics result changed.
     HeuristicsChange(Heuristics),
     /// The witness's reply.
     HeuristicsChangeReply {
         /// The ring that the vote is for.
         ring: RingId,
-        /// What it says.
         vote: Vote,
-        /// What the node has said.
+        /// The result that the node reported.
         heuristics: Heuristics,
     },
 }
 
-/// A message with its number.
+/// A message with its sequence number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Connects a reply with its request.
+    /// Matches a reply to its request.
     pub seq: Option<u32>,
-    /// The contents.
     pub message: Message,
 }
 
-/// A message that cannot be used.
+/// An invalid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// Its number, if it can be read.
+    /// The sequence number, if it could be parsed.
     pub seq: Option<u32>,
-    /// What is wrong with it.
     pub error: ErrorCode,
 }
 
-/// Collects received bytes until they are whole messages, and iterates over these. After
-/// [`ErrorCode::TOO_LONG`] nothing can be read from the connection any more.
+/// Buffers received bytes and iterates over complete messages. After [`ErrorCode::TOO_LONG`] the connection
+/// is unusable.
 #[derive(Clone, Debug, Default)]
 pub struct Reader(Vec<u8>);
 
 impl Reader {
-    /// Adds what was received. Callers take all messages out before they add more, so that no more
-    /// than one message is kept.
+    /// Appends received bytes. Callers drain all messages first, so at most one is buffered.
     pub fn push(&mut self, bytes: &[u8]) {
         self.0.extend(bytes);
     }
@@ -217,12 +198,12 @@ fn decode(kind: u16, body: &[u8]) -> Result<Frame, Refused> {
     Ok(Frame { seq, message })
 }
 
-/// An option that must be there, and be well-formed.
+/// Reads a required option, which must be well-formed.
 fn need<T>(value: Option<Option<T>>) -> Result<T, ErrorCode> {
     value.ok_or(ErrorCode::OPTION_MISSING)?.ok_or(ErrorCode::MALFORMED)
 }
 
-/// An option that may be missing, but not malformed.
+/// Reads an optional option, which must be well-formed if present.
 fn may<T>(value: Option<Option<T>>) -> Result<Option<T>, ErrorCode> {
     value.map(|v| v.ok_or(ErrorCode::MALFORMED)).transpose()
 }
@@ -353,10 +334,9 @@ fn tie_breaker(value: [u8; 5]) -> Option<TieBreaker> {
 }
 
 impl Frame {
-    /// The message as it is sent.
     pub fn encode(&self) -> Vec<u8> {
         let mut options = Writer::default();
-        // The established programs put the number first, except here.
+        // Corosync's programs write the sequence number first, except in this message.
         let first = !matches!(self.message, Message::InitReply { .. });
         if let Some(seq) = self.seq.filter(|_| first) {
             options.long(kind::SEQUENCE, seq);
@@ -533,8 +513,8 @@ fn write_heuristics(o: &mut Writer, heuristics: Heuristics) {
     }
 }
 
-/// How many bytes are missing until the message that begins with `bytes` is complete, or until its
-/// length is known. 0 also if it is too long, which [`Reader`] reports.
+/// Bytes still needed to complete the message in `bytes`, or to read its length. Also 0 if the message is too
+/// long, which [`Reader`] reports.
 pub fn missing(bytes: &[u8]) -> usize {
     let Some(&[_, _, length @ ..]) = bytes.first_chunk::<HEADER>() else {
         return HEADER - bytes.len();

@@ -1,4 +1,4 @@
-//! What a node says to its witness, by its configuration.
+//! Tests the messages that a node sends to its witness for a given configuration.
 
 #![allow(clippy::unwrap_used)]
 
@@ -53,7 +53,7 @@ fn sent(effects: &[Effect]) -> Vec<Message> {
     effects.iter().filter_map(message).collect()
 }
 
-/// A node that has connected, and what it does once the witness has said whether it uses TLS.
+/// A connected client and its effects after the witness has announced its TLS mode.
 fn greeted(settings: Settings, tls: Tls) -> (Client, Vec<Effect>) {
     let mut client = Client::new(settings);
     client.handle(NOW, Input::Ring { ring: RING, members: vec![NodeId(1)] });
@@ -64,7 +64,7 @@ fn greeted(settings: Settings, tls: Tls) -> (Client, Vec<Effect>) {
     (client, effects)
 }
 
-/// What the node does when the witness accepts it.
+/// The client's effects when the witness accepts it.
 fn accept(client: &mut Client) -> Vec<Effect> {
     let algorithms = vec![Algorithm::FfSplit, Algorithm::Lms];
     hear(client, Message::InitReply { error: ErrorCode::NONE, algorithms })

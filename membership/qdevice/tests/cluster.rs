@@ -1,8 +1,8 @@
-//! Whole clusters with their witness, in virtual time and with random faults: at no time two
-//! partitions act, and once everything works again, all nodes have the vote.
+//! Simulates clusters with a witness in virtual time under random faults. Two partitions never act at the
+//! same time, and all nodes have the vote once the faults end.
 //!
-//! The ring is simplified: all members of a partition install it at the same moment, some time after
-//! the partition has formed, and deliver messages at the same moment.
+//! The ring is simplified: all members of a partition install it simultaneously, some time after the
+//! partition forms, and deliver messages simultaneously.
 
 #![allow(clippy::unwrap_used)]
 
@@ -31,7 +31,7 @@ enum Event {
     Fault,
 }
 
-/// Data on its way; `None` is the end of the connection.
+/// Data in flight; `None` is EOF.
 type Data = VecDeque<Option<Vec<u8>>>;
 
 struct Node {
@@ -39,13 +39,13 @@ struct Node {
     quorum: Votequorum,
     ring: RingId,
     members: Vec<NodeId>,
-    /// When it has installed the ring.
+    /// When the node installed the ring.
     since: Instant,
     /// What the layers above the ring see: the members, and whether they may act.
     acts: (Vec<NodeId>, bool),
     up: bool,
     connection: Option<ConnectionId>,
-    /// On its way from the witness.
+    /// In flight from the witness.
     inbox: Data,
 }
 
@@ -60,7 +60,7 @@ struct World {
     places: BTreeMap<u32, u64>,
     /// Nodes that cannot reach the witness.
     cut: Vec<u32>,
-    /// Data on its way to the witness, and the node that sends it.
+    /// Data in flight to the witness, and the sending node.
     outboxes: BTreeMap<ConnectionId, (u32, Data)>,
     rings: u64,
     algorithm: Algorithm,
@@ -157,7 +157,7 @@ impl World {
         self.events.insert((self.now + delay, self.count), event);
     }
 
-    /// The partitions have changed: each notices it at its own time.
+    /// Schedules each partition to detect a network change after its own delay.
     fn regroup(&mut self) {
         for id in self.places.keys().copied().collect::<Vec<_>>() {
             let first =
@@ -192,7 +192,7 @@ impl World {
         }
     }
 
-    /// While the verdict is undecided, the layers above remain in the previous view.
+    /// While quorum is undecided, the upper layers stay in the previous view.
     fn judge(&mut self, id: u32) {
         let node = self.nodes.get_mut(&id).unwrap();
         if !node.quorum.is_undecided() {
@@ -283,7 +283,7 @@ impl World {
             }
             Event::ToWitness(connection) => {
                 let Some((id, outbox)) = self.outboxes.get_mut(&connection) else { return };
-                // What is lost is sent again once the path works.
+                // Lost data is retransmitted once the path recovers.
                 if self.cut.contains(id) {
                     return self.after(200, 400, Event::ToWitness(connection));
                 }
@@ -328,7 +328,7 @@ impl World {
         self.after(500, 15_000, Event::Fault);
     }
 
-    /// It forgets everything; nodes notice it when they next reach it.
+    /// The witness loses all state; nodes notice on their next contact.
     fn restart_witness(&mut self) {
         self.server = witness(self.now);
         self.outboxes.clear();
@@ -388,7 +388,7 @@ impl World {
         }
     }
 
-    /// Whether a node has noticed who can reach it now.
+    /// Whether a node has detected its current partition.
     fn has_noticed(&self, id: u32) -> bool {
         let reached = |other: &u32| self.places[other] == self.places[&id] && self.nodes[other].up;
         let members: Vec<NodeId> =
@@ -397,7 +397,7 @@ impl World {
         node.members == members && self.now > node.since + NOTICE
     }
 
-    /// A partition that needs the witness's vote acts only if nobody outside of it does.
+    /// Asserts that a partition that needs the witness's vote acts only if no other does.
     fn check(&self) {
         let all = u32::try_from(self.nodes.len()).unwrap();
         let device = if self.algorithm == Algorithm::Lms { all - 1 } else { 1 };
@@ -484,7 +484,7 @@ fn the_witness_learns_of_a_node_that_is_added() {
     }
 }
 
-/// Another algorithm, for example. The witness refuses it as long as others use the former one.
+/// For example a new algorithm, which the witness rejects while other nodes use the old one.
 #[test]
 fn nodes_connect_again_with_other_settings() {
     let mut world = World::new(1, 2, Algorithm::FfSplit);

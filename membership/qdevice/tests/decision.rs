@@ -1,4 +1,4 @@
-//! Which partition gets the vote, case by case.
+//! Test cases for the decision algorithms.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,7 @@ fn ids(list: &[u32]) -> BTreeSet<NodeId> {
     list.iter().copied().map(NodeId).collect()
 }
 
-/// The connected nodes of these partitions of `nodes` nodes. A node that is not connected is
-/// negative.
+/// The connected nodes in these partitions of a cluster of `nodes`. A negative id marks a disconnected node.
 fn voters(nodes: u32, partitions: &[&[i32]]) -> Vec<Voter> {
     let configured: Vec<u32> = (1..=nodes).collect();
     let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! A program that connects to the witness instead of the daemon.
+//! Tests for an external quorum device program.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn said(machine: &mut External) -> Vec<(u64, bool)> {
     std::iter::from_fn(|| machine.poll_vote()).map(|(ring, vote)| (ring.seq, vote)).collect()
 }
 
-/// The program has given its vote in ring 100.
+/// A registered program that has voted in ring 100.
 fn voting() -> External {
     let mut machine = External::default();
     assert_eq!(machine.configure(Some(SETTINGS)), None);

@@ -1,4 +1,4 @@
-//! What the witness accepts, refuses and bounds.
+//! Tests the witness's validation and limits.
 
 #![allow(clippy::unwrap_used)]
 
@@ -46,7 +46,7 @@ fn send(server: &mut Server, id: u64, message: Message) -> (Vec<(u64, Message)>,
     (sent, closed)
 }
 
-/// Connects a node of a cluster; returns why it is refused.
+/// Connects a node to a cluster and returns the witness's error code.
 fn join(server: &mut Server, id: u64, cluster: &str, init: Init) -> ErrorCode {
     server.handle(NOW, ConnectionId(id), Input::Opened { address: "test".to_owned() });
     send(server, id, Message::Preinit { cluster: cluster.to_owned() });
@@ -76,13 +76,13 @@ fn one_witness_serves_a_hundred_clusters() {
         let (sent, _) = send(&mut server, n, Message::NodeList { list, nodes: nodes.clone() });
         let votes = sent.iter().filter(|(_, m)| matches!(m, Message::VoteInfo { .. }));
         let votes: Vec<u64> = votes.map(|(to, _)| *to).collect();
-        // Each cluster gets its vote once both nodes agree, and no other one hears of it.
+        // Each cluster gets its vote once both nodes agree; other clusters receive nothing.
         assert_eq!(votes, if n % 2 == 1 { vec![n - 1, n] } else { vec![] });
     }
     let all = server.clusters().flat_map(|(_, nodes)| nodes);
     assert!(all.into_iter().all(|c| c.node.as_ref().unwrap().vote == Some(Vote::Ack)));
 
-    // No more connections than that, and those that are silent end.
+    // The connection limit is enforced, and idle connections time out.
     server.handle(NOW, ConnectionId(999), Input::Opened { address: "test".to_owned() });
     assert_eq!(server.connections(), 200);
     server.handle_timeout(NOW + Duration::from_millis(12_000));
@@ -133,7 +133,7 @@ fn with_tls_a_node_needs_the_certificate_of_its_cluster() {
     }
 }
 
-/// `corosync-qdevice` ends its connection for good if it gets a vote before that.
+/// `corosync-qdevice` disconnects permanently if it receives a vote earlier.
 #[test]
 fn a_node_gets_no_vote_before_it_has_said_who_its_members_are() {
     let mut server = Server::new(SETTINGS, NOW);
@@ -168,7 +168,7 @@ fn the_half_that_has_the_vote_keeps_it_only_if_the_nodes_ask_for_that() {
             let nodes = vec![(NodeId(1), None), (NodeId(2), None)];
             send(&mut server, n.into(), Message::NodeList { list, nodes });
         }
-        // Who is told this vote once a node has said that it is alone.
+        // The nodes that receive this vote after node `n` reports that it is alone.
         let mut alone = |n: u32, wanted: Vote| -> Vec<u64> {
             let nodes = vec![(NodeId(n), None)];
             let ring = RingId { node: NodeId(n), seq: 5 };

@@ -1,4 +1,4 @@
-//! The messages, byte for byte as the established programs send them, and what is wrong with others.
+//! Tests byte-exact compatibility with Corosync's programs, and the errors for invalid messages.
 
 #![allow(clippy::unwrap_used)]
 
@@ -81,7 +81,7 @@ fn every_message_can_be_read_again() {
     }
 }
 
-/// What `corosync-qdevice` and `corosync-qnetd` 3.0.3 have exchanged.
+/// Traffic captured between `corosync-qdevice` and `corosync-qnetd` 3.0.3.
 #[test]
 fn messages_are_those_of_the_established_programs() {
     let golden = include_str!("session.txt");
@@ -94,7 +94,7 @@ fn messages_are_those_of_the_established_programs() {
             .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
             .collect();
         let frame = read(&bytes).unwrap().unwrap();
-        // What the other side supports is not kept.
+        // The peer's capability lists are not retained.
         if !matches!(frame.message, Message::InitReply { .. }) {
             assert_eq!(hex(&frame.encode()), hex(&bytes), "{frame:?}");
         }

@@ -1,37 +1,36 @@
-//! What the members of a view say about the votes of the quorum device.
+//! The members' reports about the quorum device's votes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 
-/// Changes of the verdict in one ring. After these the device is ignored until the next ring, because
-/// the numbers for views between two rings are limited.
+/// Maximum quorum changes per ring. Beyond this the device is ignored until the next ring, because only a
+/// limited number of view ids lie between two rings.
 const CHANGES_MAX: u32 = 500;
 
 /// The quorum device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Its votes.
     pub votes: u32,
-    /// How long the members wait to hear from it after a change of the membership.
+    /// How long members wait for the device after a membership change.
     pub timeout: Duration,
-    /// Stands for everything else that is configured for it. With other settings it counts as
-    /// another device: what members have said about the former one is void.
+    /// Fingerprint of the remaining device settings. A different value means a different device, which
+    /// invalidates all reports about the old one.
     pub settings: u64,
-    /// Whether a node may still have the votes when the witness has given them to others. The daemon gives
-    /// them up before that, but `corosync-qdevice` notices only later that it has lost contact.
+    /// Whether a node may still hold the votes after the witness has reassigned them. The daemon releases
+    /// them in time, but `corosync-qdevice` detects lost contact later.
     pub may_linger: bool,
 }
 
-/// What the members have said in one ring.
+/// The members' reports in one ring.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Said {
     pub(crate) ring: u64,
-    /// When waiting for members that have said nothing ends.
+    /// Deadline for members that have not reported.
     pub(crate) until: Option<Instant>,
     votes: BTreeMap<NodeId, bool>,
-    /// How often the verdict has changed.
+    /// Number of quorum changes in this ring.
     pub(crate) changes: u32,
 }
 
@@ -40,20 +39,19 @@ impl Said {
         Said { ring, ..Said::default() }
     }
 
-    /// The members have another device. What is still under way about the former one has an older
-    /// number.
+    /// Switches to a new device. In-flight reports about the old one have a lower number.
     pub(crate) fn renew(&mut self) {
         *self = Said { changes: self.changes, ..Said::new(self.ring + 1) };
     }
 
-    /// A member has the device's votes, or does not. What was said in another ring is outdated.
+    /// Records whether a member has the device's votes. Reports from another ring are stale.
     pub(crate) fn hear(&mut self, ring: u64, member: NodeId, vote: bool) {
         if ring == self.ring {
             self.votes.insert(member, vote);
         }
     }
 
-    /// Members that have said nothing do not have the votes.
+    /// Treats members that have not reported as not having the votes.
     pub(crate) fn close(&mut self, ring: u64, members: &[NodeId]) {
         if ring == self.ring {
             members.iter().for_each(|member| _ = self.votes.entry(*member).or_insert(false));

@@ -1,30 +1,30 @@
-//! What members tell each other while a view is being agreed.
+//! The quorum state that members exchange during view formation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use membership_base::NodeId;
 
-/// What a member knows.
+/// One member's quorum state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
-    /// Whether it has to wait for all nodes if it is alone.
+    /// Whether the member must wait for all nodes when it is alone.
     pub(crate) waiting: bool,
     pub(crate) quorate: bool,
-    /// It has said farewell, so nobody counts its votes.
+    /// The member has announced that it is leaving, so its votes are not counted.
     pub(crate) leaves: bool,
     pub(crate) expected: u32,
-    /// The last ring with quorum that it knows of.
+    /// The last quorate ring known to the member.
     pub(crate) ring: u64,
-    /// Who is expected: all that have been members, except for those that have left in good order since.
+    /// The expected nodes: all former members except those that have since left cleanly.
     pub(crate) nodes: BTreeSet<NodeId>,
 }
 
 impl Known {
-    /// Encodes it for members with the same `nodes` in their configuration.
+    /// Encodes the state for members that have the same `nodes` configured.
     pub(crate) fn encode<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> Vec<u8> {
         let flags =
             u8::from(self.waiting) | u8::from(self.quorate) << 1 | u8::from(self.leaves) << 2;
-        // One for each node, as an attachment has to be short.
+        // One bit per node, because attachments must be short.
         let mut bits: Vec<u8> = Vec::new();
         for (at, _) in nodes.enumerate().filter(|&(_, node)| self.nodes.contains(node)) {
             bits.resize(at / 8 + 1, 0);
@@ -52,9 +52,9 @@ impl Known {
         })
     }
 
-    /// Those of the members that know how many votes to expect.
+    /// The members whose expected votes are authoritative.
     pub(crate) fn informed(told: &BTreeMap<NodeId, Known>, downscale: bool) -> Vec<&Known> {
-        // Whoever was away does not know who has left since, and who is back.
+        // A node that was absent does not know which nodes have left or rejoined since.
         let last = told.values().map(|known| known.ring).max();
         let recent = told.values().filter(|known| !downscale || Some(known.ring) == last);
         let recent: Vec<&Known> = recent.collect();
@@ -64,7 +64,7 @@ impl Known {
         recent.into_iter().filter(|known| known.quorate || !quorate).collect()
     }
 
-    /// Expects those that the informed members expect, and these members.
+    /// Sets the expected nodes to `members` plus those that the informed members expect.
     pub(crate) fn learn(&mut self, informed: &[&Known], members: &[NodeId]) {
         self.ring = informed.iter().map(|known| known.ring).max().unwrap_or(self.ring);
         let nodes = informed.iter().flat_map(|known| &known.nodes).chain(members);

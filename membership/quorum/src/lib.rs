@@ -1,39 +1,37 @@
-//! Vote counting with the rules of votequorum, as a pure function of the view.
+//! Vote counting by the votequorum rules, as a pure function of the view.
 //!
 //! The rules, from votequorum(5):
 //!
-//! - A partition is quorate with `expected_votes / 2 + 1` votes or more.
+//! - A partition is quorate with at least `expected_votes / 2 + 1` votes.
 //! - `two_node`: one of two nodes is enough.
-//! - `wait_for_all`: after its start a node is not quorate before it has seen all nodes at once, or
-//!   joins a member that has. It can be cancelled. A restarted daemon waits again, as with
-//!   votequorum: it does not know whether the others have continued without it, and of two nodes
-//!   (`two_node`) the fenced one would otherwise fence the other. Where less than a majority can be
-//!   quorate, seeing the others is not enough: a node that has not yet learned what they did without
-//!   it waits again if it loses them ([`Votequorum::up_to_date`]).
-//! - `auto_tie_breaker`: of two halves, the one with the configured node continues.
-//! - `last_man_standing`: a partition that was quorate for a while expects only the votes it has,
-//!   so that it can shrink further, down to two votes, or to one with a tie breaker. The nodes that
-//!   were left behind may be a majority by the configuration; so with `wait_for_all`, a node that
-//!   has lost quorum waits again for all nodes, or for one that has kept it.
-//! - A quorum device (corosync-qdevice(8)) adds its votes to the partition that it decides for. They
-//!   count while every member of the partition says that it has them, so a member that has lost
-//!   contact with the device is enough to lose them: it cannot notice that the device has decided
-//!   otherwise since. A view whose verdict depends on the device is [`undecided`] until the members
-//!   have heard from it, for [`Device::timeout`] at most.
-//! - `allow_downscale`: when a node leaves in good order, its votes are not expected until it is back,
-//!   down to the configured `expected_votes`. Those of lost nodes still are. Whoever was in the last
-//!   ring with quorum knows who is expected. A node that has just started may be one of those that
-//!   nobody expects. So with `wait_for_all`, such nodes do not make a partition quorate, here and with
-//!   `last_man_standing`, as long as others may be.
-//! - Nodes that [only vote](Rules::votes_only) count like any other. But they do not know what the others
-//!   have done, and may vote for one node after the other. So a node that has just started is not quorate
-//!   by their votes before it has met enough others that do know, or one that has.
+//! - `wait_for_all`: after startup a node is not quorate until it has seen all nodes at once, or joins a
+//!   member that has. The wait can be cancelled. A restarted daemon waits again, as in votequorum: it does
+//!   not know whether the others continued without it, and with `two_node` the fenced node would otherwise
+//!   fence the survivor. Where a minority can be quorate, seeing the others is not enough: a node that loses
+//!   them before it has caught up with their state waits again ([`Votequorum::up_to_date`]).
+//! - `auto_tie_breaker`: in an even split, the partition with the tie-breaker node keeps quorum.
+//! - `last_man_standing`: a partition that has been quorate for a while lowers the expected votes to its own,
+//!   so it can shrink further, down to two votes, or one with a tie breaker. The excluded nodes may form a
+//!   majority of the configured votes. With `wait_for_all`, a node that lost quorum therefore waits again for
+//!   all nodes, or for one that kept quorum.
+//! - A quorum device (corosync-qdevice(8)) adds its votes to the partition it chooses. They count only while
+//!   every member of the partition reports having them. One member losing contact with the device is enough
+//!   to lose them, because that member could not detect a new decision. A view whose quorum depends on the
+//!   device is [`undecided`] until the device responds, for at most [`Device::timeout`].
+//! - `allow_downscale`: the votes of a node that leaves cleanly are not expected until it rejoins, down to
+//!   the configured `expected_votes`. Votes of lost nodes remain expected. The members of the last quorate
+//!   ring know which nodes are expected, and a newly started node may not be among them. With `wait_for_all`,
+//!   such nodes therefore cannot make a partition quorate while another might be; the same applies to
+//!   `last_man_standing`.
+//! - [Vote-only](Rules::votes_only) nodes count like any other, but they do not know the cluster's history
+//!   and may vote for different nodes in succession. A newly started node therefore cannot become quorate
+//!   through their votes until it has met enough full nodes, or one node that has.
 //! - `expected_votes_tracking` is not supported.
 //!
-//! Every member must reach the same verdict. Facts that one member knows and others may not
-//! (whether it has seen all nodes, how many votes it expects) therefore travel with the agreement
-//! on the view as an [`attachment`](Votequorum::attachment), and changes within a view
-//! ([`Control`]) travel as ordered messages that all members apply at the same place.
+//! Every member must reach the same decision. Member-local state (whether it has seen all nodes, how many
+//! votes it expects) is therefore exchanged during view formation as an
+//! [`attachment`](Votequorum::attachment). Changes within a view ([`Control`]) are ordered messages that all
+//! members apply at the same point.
 //!
 //! [`undecided`]: Votequorum::is_undecided
 
@@ -56,7 +54,7 @@ use known::Known;
 pub use rules::{Rules, TieBreaker};
 pub use views::{Report, Views};
 
-/// A change within a view, applied by every member at the same place of the order.
+/// A change within a view, applied by every member at the same point in the total order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Control {
     /// The operator sets the expected votes, but not below the votes present.
@@ -65,24 +63,20 @@ pub enum Control {
     CancelWaitForAll,
     /// `last_man_standing`: expect only the votes present.
     Shrink,
-    /// Whether the sender has the quorum device's votes in the ring of this number.
+    /// Whether the sender has the quorum device's votes in this ring.
     Device {
-        /// The ring.
         ring: u64,
-        /// Whether it has them.
         vote: bool,
     },
-    /// The time for members to hear from the quorum device is over in the ring of this number.
+    /// The wait for the quorum device timed out in this ring.
     DeviceLate {
-        /// The ring.
         ring: u64,
     },
-    /// The sender is about to leave in good order.
+    /// The sender is about to leave cleanly.
     Leave,
 }
 
 impl Control {
-    /// Encodes it for an ordered message.
     pub fn encode(self) -> Vec<u8> {
         let (kind, number) = match self {
             Control::ExpectedVotes(votes) => (1, votes.into()),
@@ -96,7 +90,7 @@ impl Control {
         [&[kind][..], &u64::to_le_bytes(number)].concat()
     }
 
-    /// Decodes it; `None` if the bytes are not a control message.
+    /// Returns `None` if the bytes are not a control message.
     pub fn decode(bytes: &[u8]) -> Option<Control> {
         let (kind, number) = bytes.split_first()?;
         let number = u64::from_le_bytes(number.try_into().ok()?);
@@ -115,11 +109,9 @@ impl Control {
 /// A node in the status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeVotes {
-    /// The node.
     pub node: NodeId,
-    /// Its votes.
     pub votes: u32,
-    /// Whether it is in this partition.
+    /// Whether the node is in this partition.
     pub member: bool,
 }
 
@@ -128,9 +120,9 @@ pub struct NodeVotes {
 pub struct Status {
     /// Whether this partition may act.
     pub quorate: bool,
-    /// Votes expected now.
+    /// Currently expected votes.
     pub expected_votes: u32,
-    /// Votes that the configuration expects.
+    /// The higher of the configured and the currently expected votes.
     pub highest_expected: u32,
     /// Votes present.
     pub total_votes: u32,
@@ -152,19 +144,16 @@ pub struct Status {
 pub enum Unsafe {
     /// The partition has no quorum.
     NoQuorum,
-    /// Other nodes could have quorum as well, and would not know of the change.
+    /// Another partition could also be quorate and would miss the change.
     NotExclusive,
-    /// This node has just joined, and does not know yet what the others did without it.
+    /// This node has just joined and has not caught up with the others yet.
     TooEarly,
     /// The partition would lose quorum.
     TooFewVotes {
-        /// The votes present.
         votes: u32,
-        /// The votes that would be needed.
         needed: u32,
     },
-    /// While some members have the new rules and others the old ones, two partitions without a
-    /// common member could have quorum.
+    /// Two disjoint partitions could both be quorate, one under the old rules and one under the new.
     TooLarge,
 }
 
@@ -214,9 +203,9 @@ pub struct Votequorum {
     newer: bool,
     /// Some members of the view have other rules.
     mixed: bool,
-    /// The votes that these members expect.
+    /// The expected votes of the members with other rules.
     others_expect: Option<u32>,
-    /// This node is ready to give up its quorum device, and others may have done so already.
+    /// This node has prepared to replace its quorum device, and others may already have replaced it.
     gives_up_device: bool,
 }
 
@@ -240,10 +229,9 @@ impl Votequorum {
         }
     }
 
-    /// What the other members must know about this one, to be attached to the next view. It changes
-    /// with every call that can change the verdict.
+    /// This member's state, to be attached to the next view. Any call that can affect quorum may change it.
     pub fn attachment(&self) -> Vec<u8> {
-        // Whoever only votes cannot tell others what they have missed.
+        // A vote-only node cannot bring other nodes up to date.
         let waiting =
             self.known.waiting || self.gives_up_device || self.known.leaves || self.only_votes();
         let quorate = self.known.quorate || self.newer;
@@ -255,14 +243,13 @@ impl Votequorum {
         Known::decode(attachment, std::iter::empty()).is_some_and(|known| known.quorate)
     }
 
-    /// The verdict of the last call.
+    /// The current quorum decision.
     pub fn is_quorate(&self) -> bool {
         self.known.quorate
     }
 
-    /// A new view of the ring with this number, with the attachments of its members that have the
-    /// same rules. Returns whether it may act; if that [is undecided](Votequorum::is_undecided), it
-    /// may not yet.
+    /// Installs the view of this ring, given the attachments of the members that share this node's rules.
+    /// Returns whether the view may act; false while it [is undecided](Votequorum::is_undecided).
     pub fn view(
         &mut self,
         now: Instant,
@@ -287,20 +274,21 @@ impl Votequorum {
             _ if self.outdated => self.rules.expected_votes,
             expected => expected.unwrap_or(self.known.expected).max(self.total_votes()),
         };
-        // With other rules, this node cannot read whom the others expect.
+        // With different rules, this node cannot decode the others' expected nodes.
         self.known.learn(if self.outdated { &[] } else { &informed }, &self.members);
         self.known.waiting |= std::mem::take(&mut self.gives_up_device);
         let waits = self.outdated || self.rules.waits();
         self.waiting = waits && told.values().all(|known| known.waiting);
         if waits && self.rules.shrinks() {
-            // Nodes that come from elsewhere may not know who is expected, so they do not tip the scales.
+            // Nodes that are still waiting may not know the expected nodes, so they must not be decisive for
+            // quorum.
             let knowing = told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
             let knowing: Vec<NodeId> = knowing.collect();
             let expected = expected.unwrap_or(self.rules.expected_votes);
             match self.is_enough_of(expected, &knowing, self.votes_of(&knowing)) {
                 true => {}
                 false if self.others_may_act() => self.waiting = true,
-                // The few others cannot act, but may be there and know more.
+                // The remaining nodes cannot be quorate, but may be running and have newer state.
                 false => self.known.nodes.extend(self.rules.votes.keys()),
             }
         }
@@ -323,8 +311,7 @@ impl Votequorum {
         self.known.quorate
     }
 
-    /// Whether the votes of the quorum device decide about the current view, and the members have
-    /// not heard from the device yet.
+    /// Whether quorum in the current view depends on the quorum device, which has not responded yet.
     pub fn is_undecided(&self) -> bool {
         let Some(device) = self.rules.device else { return false };
         let votes = self.total_votes().saturating_add(device.votes);
@@ -333,8 +320,8 @@ impl Votequorum {
         matters && self.said.is_open(&self.members) && votes >= self.quorum(self.known.expected)
     }
 
-    /// Whether these members, which continue from the current view, can be quorate by the votes of
-    /// the quorum device only. The next view may then be undecided.
+    /// Whether these members, continuing from the current view, need the quorum device to be quorate. If so,
+    /// the next view may be undecided.
     pub fn may_need_device(&self, members: &[NodeId]) -> bool {
         let Some(device) = self.rules.device else { return false };
         let votes = self.votes_of(members);
@@ -342,36 +329,34 @@ impl Votequorum {
         self.known.quorate && votes < quorum && votes.saturating_add(device.votes) >= quorum
     }
 
-    /// This node has learned what the other members of the current view did without it, so it can
-    /// go on without them; but not by rules that they have replaced, nor with a quorum device of which
+    /// Records that this node has caught up with the other members of the current view and can continue
+    /// without them. This does not apply under rules that they have replaced, or with a quorum device that
     /// some of them do not know yet.
     pub fn up_to_date(&mut self) {
         let device_is_new = self.mixed && self.rules.device.is_some();
         self.known.waiting &= self.waiting || self.outdated || device_is_new;
     }
 
-    /// Whether these members, which continue from the current view, may finish its work.
+    /// Whether the transitional view of these members is quorate.
     pub fn transitional(&self, members: &[NodeId]) -> bool {
-        // Whoever has said farewell may still be among them.
+        // The list may include nodes that have announced their leave.
         let counts = members.iter().filter(|member| self.members.contains(member));
         let members: Vec<NodeId> = counts.copied().collect();
         let enough = !self.waiting && self.is_enough(&members, self.votes_of(&members));
         !self.outdated && (!self.rules.enabled || enough)
     }
 
-    /// Whether no other set of configured nodes can be quorate without one of these members, by the
-    /// configured votes and tie breaker, so that nobody else can decide without knowing what they
-    /// know. Members that only vote know nothing.
+    /// Whether these members intersect every possible quorum, by the configured votes and tie breaker, so
+    /// that no other partition can act without their state. Vote-only members hold no state and do not count.
     pub fn is_exclusive(&self, members: &[NodeId]) -> bool {
         self.is_majority(&self.knowing(members))
     }
 
-    /// Whether this node only votes.
     fn only_votes(&self) -> bool {
         self.rules.votes_only.contains(&self.rules.me)
     }
 
-    /// Those of the members that do not only vote.
+    /// The members that are not vote-only.
     fn knowing(&self, members: &[NodeId]) -> Vec<NodeId> {
         members.iter().filter(|node| !self.rules.votes_only.contains(node)).copied().collect()
     }
@@ -389,13 +374,12 @@ impl Votequorum {
             || (u64::from(votes) * 2 == u64::from(expected) && self.breaks_tie(members))
     }
 
-    /// Whether no other partition is quorate as long as this one, with these members, is.
+    /// Whether no other partition can be quorate while these members are.
     pub fn is_sole(&self, members: &[NodeId]) -> bool {
         self.is_majority(members) || self.is_exclusive_by_device()
     }
 
-    /// Whether this partition has the votes of the quorum device, without which no other one can be
-    /// quorate.
+    /// Whether this partition holds the quorum device's votes, and no other can be quorate without them.
     fn is_exclusive_by_device(&self) -> bool {
         let others = self.rules.votes.iter().filter(|(node, _)| !self.members.contains(node));
         let others: u64 = others.map(|(_, votes)| u64::from(*votes)).sum();
@@ -403,7 +387,7 @@ impl Votequorum {
         is_reliable && self.said.is_yes(&self.members) && others < self.rules.least_quorum()
     }
 
-    /// A member's control message at its place in the order. Returns the verdict if it has changed.
+    /// Applies a delivered control message. Returns the quorum decision if it changed.
     pub fn control(&mut self, sender: NodeId, control: Control) -> Option<bool> {
         let before = self.known.quorate;
         match control {
@@ -429,8 +413,8 @@ impl Votequorum {
         changed.then_some(self.known.quorate)
     }
 
-    /// What this node has to tell the others before it leaves in good order, if anything. From now on its
-    /// attachment says so as well, for a view that is agreed before they get the message.
+    /// The message to send before leaving cleanly, if any. The attachment also announces the leave from now
+    /// on, in case a view forms before the message is delivered.
     pub fn farewell(&mut self) -> Option<Control> {
         self.known.leaves = self.rules.allow_downscale;
         self.known.leaves.then_some(Control::Leave)
@@ -448,7 +432,8 @@ impl Votequorum {
         }
     }
 
-    /// Expects so many votes. If the expected nodes have more, only the members are certain to be meant.
+    /// Sets the expected votes. If the expected nodes have more than that, only the current members are known
+    /// to be included.
     fn expect_votes(&mut self, votes: u32) {
         self.known.expected = votes.max(self.total_votes());
         if self.known.expected < self.votes_of(&self.known.nodes) {
@@ -456,11 +441,11 @@ impl Votequorum {
         }
     }
 
-    /// Whether the members of this view can adopt these rules without a chance that another
-    /// partition is quorate as well. With `two_node` there always is one; fencing then decides.
+    /// Checks that the members of this view can adopt `rules` without risk of a second quorate partition.
+    /// With `two_node` that risk always exists and fencing resolves it.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why the change is unsafe.
     pub fn may_adopt(&self, rules: &Rules) -> Result<(), Unsafe> {
         let two_node = self.rules.two_node || rules.two_node;
         if !self.known.quorate {
@@ -469,11 +454,11 @@ impl Votequorum {
         if !self.rules.enabled || !rules.enabled {
             return Ok(());
         }
-        // While a device is replaced, nobody has the votes of either: see `prepare` and `adopt`.
+        // While a device is being replaced, neither device's votes count; see `prepare` and `adopt`.
         let replaces = rules.replace_device_of(&self.rules);
         let by_device = !replaces && self.is_exclusive_by_device();
-        // Members that only vote know of the change as well. But if they are to do more from now on, or
-        // others less, enough of the rest have to know what the cluster has done.
+        // Vote-only members also learn of the change. But if any node's role changes, enough of the other
+        // members must know the cluster's history.
         let keeps_roles = rules.votes_only == self.rules.votes_only;
         let is_exclusive = match keeps_roles {
             true => self.is_majority(&self.members),
@@ -496,7 +481,7 @@ impl Votequorum {
             let needed = new.quorum(new.known.expected);
             return Err(Unsafe::TooFewVotes { votes, needed });
         }
-        // A configured node that is not a member has not prepared, and still counts on the old device.
+        // A configured non-member has not prepared and still relies on the old device.
         let all_prepare = self.rules.votes.keys().all(|node| self.members.contains(node));
         if replaces && !all_prepare && self.rules.may_act_beside(&rules) {
             return Err(Unsafe::TooLarge);
@@ -509,60 +494,59 @@ impl Votequorum {
         }
     }
 
-    /// To be called before this node tells the others that it is ready to adopt these rules. If the
-    /// membership changes before it has adopted them, others may have: then this node does not count
-    /// on a device that they have replaced, but waits as if it had just started.
+    /// Must be called before this node reports that it is ready to adopt `rules`. If the membership changes
+    /// before it adopts them, others may have done so. This node then ignores the replaced device and waits
+    /// as if it had just started.
     pub fn prepare(&mut self, rules: &Rules) {
         let has_device = self.rules.device.is_some() && !self.outdated;
         self.gives_up_device = has_device && rules.replace_device_of(&self.rules);
     }
 
-    /// No member adopts the rules that this one has [prepared](Votequorum::prepare) for.
+    /// Aborts the change that this node has [prepared](Votequorum::prepare) for; no member adopts it.
     pub fn keep(&mut self) {
         self.gives_up_device = false;
     }
 
-    /// The number by which members now refer to the votes of the quorum device: that of the ring, or
-    /// a larger one since the device was replaced.
+    /// The number that identifies quorum device votes: the ring number, or a higher one after the device was
+    /// replaced.
     pub fn device_ring(&self) -> u64 {
         self.said.ring
     }
 
-    /// Before a view: whether its members have newer rules than this node. Such a node does not know
-    /// how to count, so it is not quorate until it has adopted them. It remembers what the others
-    /// say, so that it then comes to their verdict.
+    /// Sets, before a view, whether other members have newer rules. An outdated node is not quorate until it
+    /// adopts them. It retains the others' attachments so that it then reaches the same decision.
     pub fn set_outdated(&mut self, outdated: bool) {
         self.outdated = outdated;
     }
 
-    /// Before a view: whether this node and its partition, which had quorum, adopted their rules after
-    /// they had sent their attachments. By these rules the view may have no quorum, but in the next one
-    /// this node counts as one that had.
+    /// Sets, before a view, whether this node's quorate partition adopted its rules after sending its
+    /// attachments. The view may be inquorate under these rules, but in the next view this node still counts
+    /// as previously quorate.
     pub fn set_newer(&mut self, newer: bool) {
         self.newer = newer;
     }
 
-    /// Adopts other rules, at the same place of the order on all members. What was learned about
-    /// the other nodes remains. So do lowered expected votes, unless the rules of the members that
-    /// count change. Returns whether the partition may act.
+    /// Adopts new rules, at the same point in the total order on all members. State about other nodes is
+    /// kept, as are lowered expected votes unless the effective rules change. Returns whether the partition
+    /// may act.
     pub fn adopt(&mut self, rules: Rules) -> bool {
         assert_eq!(rules.me, self.rules.me, "a node keeps its id");
         let replaces = !self.outdated && rules.replace_device_of(&self.rules);
-        // It knows as little as the members from which it has got the rules.
+        // Inherit the waiting state of the members that supplied the rules.
         self.known.waiting |= self.outdated && self.waiting;
         self.gives_up_device = false;
         if !rules.waits() {
             self.waiting = false;
             self.known.waiting = false;
         } else if replaces || self.only_votes() {
-            // Until it is up to date in the next view, it does not know that all have adopted them, or what
-            // the cluster did while it only voted.
+            // Until it has caught up in the next view, this node knows neither that all members adopted the
+            // rules nor what the cluster did while it was vote-only.
             self.known.waiting = true;
         }
         if replaces {
             self.said.renew();
         }
-        // Nodes with old rules are only given those that the others have already.
+        // An outdated node only ever receives the rules that the others already use.
         let expected = match self.outdated {
             true => self.others_expect,
             false => (rules == self.rules).then_some(self.known.expected),
@@ -582,8 +566,7 @@ impl Votequorum {
         [self.shrink_at, self.said.until].into_iter().flatten().min()
     }
 
-    /// To be called at that time. Returns a control to send as an ordered message, if it is this
-    /// member's task.
+    /// Handles the timeout. Returns a control message to broadcast if this member is responsible for it.
     pub fn handle_timeout(&mut self, now: Instant) -> Option<Control> {
         if self.said.until.is_some_and(|at| at <= now) {
             self.said.until = None;
@@ -597,7 +580,6 @@ impl Votequorum {
         (first && self.may_shrink()).then_some(Control::Shrink)
     }
 
-    /// The status for tools.
     pub fn status(&self) -> Status {
         let r = &self.rules;
         let flags = [
@@ -641,12 +623,12 @@ impl Votequorum {
         if u64::from(seen) >= self.rules.votes_to_see() {
             self.waiting = false;
         }
-        // With an arbiter, a majority without it does not have to wait for the others.
+        // With an arbiter, a majority that does not depend on it need not wait for the other nodes.
         let knowing = self.knowing(&self.members);
         if !self.rules.wait_for_all && self.is_enough(&knowing, self.votes_of(&knowing)) {
             self.waiting = false;
         }
-        // Any two majorities have a member in common, which knows what the other one did.
+        // Any two majorities intersect, so one member knows the other majority's history.
         let r = &self.rules;
         if !r.two_node && !r.shrinks() && !r.has_arbiter() {
             self.known.waiting = self.waiting;
@@ -655,7 +637,7 @@ impl Votequorum {
         if self.known.quorate {
             self.known.ring = self.said.ring;
         }
-        // Two partitions that act at the same time are worse than a node that ends.
+        // Crashing this node is safer than a split brain.
         let (votes, expected) = (u64::from(self.total_votes()), u64::from(self.known.expected));
         let justified =
             votes * 2 > expected || self.rules.two_node || self.breaks_tie(&self.members);
@@ -670,7 +652,7 @@ impl Votequorum {
         }
     }
 
-    /// Whether the nodes that are not members could be quorate, where the expected votes may have fallen.
+    /// Whether the absent nodes could be quorate, given that the expected votes may have been lowered.
     fn others_may_act(&self) -> bool {
         let r = &self.rules;
         let floor = if r.allow_downscale { r.least_quorum() } else { u64::MAX };
@@ -701,7 +683,7 @@ impl Votequorum {
             None => None,
             Some(TieBreaker::Lowest) => configured().next(),
             Some(TieBreaker::Highest) => configured().next_back(),
-            // A half cannot tell whether the first one is down, or has joined the other half.
+            // Use only the first node: a partition cannot tell whether it is down or in the other partition.
             Some(TieBreaker::List(list)) => list.first(),
         };
         holder.is_some_and(|h| members.contains(h))
@@ -716,7 +698,7 @@ impl Votequorum {
             && total >= least
     }
 
-    /// The votes of the members, and those of the device if all members have them.
+    /// The members' votes, plus the device's if all members have them.
     fn total_votes(&self) -> u32 {
         let device = self.rules.device.filter(|_| self.said.is_yes(&self.members));
         self.votes_of(&self.members).saturating_add(device.map_or(0, |device| device.votes))

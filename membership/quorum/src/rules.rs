@@ -1,4 +1,4 @@
-//! The quorum settings, and what follows from them alone.
+//! Quorum settings and the properties derived from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use membership_base::NodeId;
 
 use crate::device::Device;
 
-/// The fewest votes that `last_man_standing` expects without a tie breaker.
+/// Minimum expected votes for `last_man_standing` without a tie breaker.
 const LAST_MEN: u32 = 2;
 
 /// Which half of an even split continues.
@@ -17,7 +17,7 @@ pub enum TieBreaker {
     Lowest,
     /// The half with the highest configured node id.
     Highest,
-    /// The half with the first of these nodes. The others do not take its place.
+    /// The half with the first of these nodes. Later entries are not used as fallbacks.
     List(Vec<NodeId>),
 }
 
@@ -30,9 +30,9 @@ pub struct Rules {
     pub me: NodeId,
     /// The configured nodes and their votes.
     pub votes: BTreeMap<NodeId, u32>,
-    /// Those that only vote: they keep nothing of what the cluster does.
+    /// Vote-only nodes, which keep no cluster state.
     pub votes_only: BTreeSet<NodeId>,
-    /// The sum of all votes, or the configured `expected_votes`; with those of the device.
+    /// The sum of all votes, or the configured `expected_votes`; includes the device's votes.
     pub expected_votes: u32,
     /// With two nodes, one is sufficient.
     pub two_node: bool,
@@ -42,32 +42,29 @@ pub struct Rules {
     pub tie_breaker: Option<TieBreaker>,
     /// How long a partition must be quorate before it lowers the expected votes.
     pub last_man_standing: Option<Duration>,
-    /// The votes of nodes that leave in good order are not expected any longer, but never less than
-    /// `expected_votes`.
+    /// Lowers the expected votes when a node leaves cleanly, but not below `expected_votes`.
     pub allow_downscale: bool,
-    /// The quorum device.
     pub device: Option<Device>,
 }
 
 impl Rules {
-    /// Whether a node that has just started has to wait for others. One that was fenced could otherwise
-    /// get the votes of an arbiter, and continue with an old configuration in place of the partition that
-    /// had it fenced.
+    /// Whether a newly started node must wait for others. A fenced node could otherwise obtain an arbiter's
+    /// votes and take over, with an old configuration, from the partition that fenced it.
     pub fn waits(&self) -> bool {
         self.wait_for_all || self.has_arbiter()
     }
 
-    /// Whether somebody votes who does not know what the cluster has done: a quorum device, or nodes that
-    /// only vote. Their votes can be in one partition after the other.
+    /// Whether any voter lacks the cluster's history: a quorum device or a vote-only node. Such votes can go
+    /// to different partitions in succession.
     pub(crate) fn has_arbiter(&self) -> bool {
         self.device.is_some() || !self.votes_only.is_empty()
     }
 
-    /// Whether a partition could have quorum by these rules, with the votes of the device if there is
-    /// one, while one without a common member has it by `other` rules and its own votes.
+    /// Whether a partition could be quorate under these rules, using the device's votes if any, while a
+    /// disjoint partition is quorate under `other` by its own votes.
     ///
-    /// Nodes that are only in one of the two configurations cannot be such a partition with a device:
-    /// they are down or have just started, and wait for the others ([`Rules::waits`]).
+    /// Nodes that appear in only one of the two configurations cannot form such a partition with a device:
+    /// they are down or newly started, and wait for the others ([`Rules::waits`]).
     pub(crate) fn may_act_beside(&self, other: &Rules) -> bool {
         let of = |rules: &Rules, node| u64::from(rules.votes.get(node).copied().unwrap_or(0));
         let nodes: BTreeSet<&NodeId> = self.votes.keys().chain(other.votes.keys()).collect();
@@ -80,29 +77,29 @@ impl Rules {
         least + others <= all && !needs_all
     }
 
-    /// Whether fewer votes may be expected than there are.
+    /// Whether the expected votes can drop below the configured total.
     pub(crate) fn shrinks(&self) -> bool {
         self.last_man_standing.is_some() || self.allow_downscale
     }
 
-    /// The fewest votes that `last_man_standing` expects.
+    /// Minimum expected votes for `last_man_standing`.
     pub(crate) fn last_men(&self) -> u32 {
         if self.tie_breaker.is_some() { 1 } else { LAST_MEN }
     }
 
-    /// The votes that have to be seen at the same time before nobody waits for more.
+    /// The votes that must be present at once to end `wait_for_all`.
     pub(crate) fn votes_to_see(&self) -> u64 {
         let expected = u64::from(self.expected_votes);
         if self.allow_downscale { expected.max(self.votes_of_all()) } else { expected }
     }
 
-    /// Whether these rules have another quorum device, or none where the others have one.
+    /// Whether these rules replace or remove the quorum device of `other`.
     pub(crate) fn replace_device_of(&self, other: &Rules) -> bool {
         let settings = |rules: &Rules| rules.device.map(|device| device.settings);
         settings(self) != settings(other)
     }
 
-    /// These rules as they are for members that cannot count on the device.
+    /// These rules for members that cannot rely on the device.
     pub(crate) fn without_device(&self) -> Rules {
         Rules { device: None, ..self.clone() }
     }

@@ -1,4 +1,4 @@
-//! Adds the verdicts on quorum to the ring's views, for the layers above.
+//! Annotates the ring's views with quorum decisions for the upper layers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -7,14 +7,13 @@ use membership_base::{Delivered, Instant, NodeId, View};
 
 use crate::{Control, Rules, Votequorum};
 
-/// Bytes that may be held back. What is beyond ends the wait, on all members at the same place.
+/// Maximum bytes held back. Exceeding it ends the wait, at the same point on all members.
 const HELD_MAX: usize = 64 << 20;
 
-/// What the layers above are told. `C` is the configuration of a cluster that can change it while it
-/// is running.
+/// An event for the upper layers. `C` is the configuration type, if the cluster supports online changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report<C = Infallible> {
-    /// A new membership, or a new verdict.
+    /// A new membership or quorum decision.
     View(View),
     /// An ordered message.
     Delivered(Delivered),
@@ -22,21 +21,20 @@ pub enum Report<C = Infallible> {
     Configured(C),
 }
 
-/// The ring's views and messages on their way to the layers above.
+/// Forwards the ring's views and messages to the upper layers.
 ///
-/// A view whose verdict depends on the quorum device is held back until the device has decided,
-/// together with everything that follows: a partition must not stop its resources just because the
-/// device takes a moment. Every member decides at the same place in the order of messages, and so
-/// all of them report the same.
+/// A view whose quorum depends on the quorum device is held back, with all later events, until the device has
+/// decided. This keeps a partition from stopping its resources because of a short device delay. Every member
+/// decides at the same point in the total order, so all report the same events.
 #[derive(Clone, Debug)]
 pub struct Views<C = Infallible> {
     quorum: Votequorum,
     /// The last view, which may be held back.
     view: View,
-    /// The number of the last ring.
+    /// Sequence number of the last ring.
     ring: u64,
-    /// Whether the last view is transitional. Until the next one, which follows at once, the vote counter's
-    /// verdict is about other members.
+    /// Whether the last view is transitional. Until the next view, which follows immediately, the vote
+    /// counter's decision refers to different members.
     is_transitional: bool,
     /// Whether reports are held back.
     holds: bool,
@@ -46,7 +44,7 @@ pub struct Views<C = Infallible> {
 }
 
 impl<C> Views<C> {
-    /// Before the first view.
+    /// Creates the state, without a view.
     pub fn new(rules: Rules) -> Self {
         Views {
             quorum: Votequorum::new(rules),
@@ -59,7 +57,6 @@ impl<C> Views<C> {
         }
     }
 
-    /// The vote counter.
     pub fn quorum(&self) -> &Votequorum {
         &self.quorum
     }
@@ -74,18 +71,17 @@ impl<C> Views<C> {
         self.holds
     }
 
-    /// Holds back the last view until the next one. Its members are about to form another ring,
-    /// because they agreed on this one before they adopted their present rules.
+    /// Holds back the last view until the next one. The members are about to re-form the ring because they
+    /// agreed on it before adopting their current rules.
     pub fn hold(&mut self) {
         self.holds = true;
     }
 
-    /// The next report.
     pub fn poll(&mut self) -> Option<Report<C>> {
         if self.holds { None } else { self.reports.pop_front() }
     }
 
-    /// The ring has installed a view; the verdicts in it are added here. A transitional view has no
+    /// Handles a view installed by the ring and adds the quorum flags. A transitional view has no
     /// attachments.
     pub fn install(
         &mut self,
@@ -112,7 +108,7 @@ impl<C> Views<C> {
         }
     }
 
-    /// A message for the layers above.
+    /// Forwards a message to the upper layers.
     pub fn deliver(&mut self, delivered: Delivered) {
         self.bytes += delivered.bytes.len();
         self.reports.push_back(Report::Delivered(delivered));
@@ -121,7 +117,7 @@ impl<C> Views<C> {
         }
     }
 
-    /// A member's control message at its place in the order.
+    /// Applies a delivered control message.
     pub fn control(&mut self, sender: NodeId, control: Control) {
         let changed = self.quorum.control(sender, control);
         if self.holds {
@@ -151,16 +147,16 @@ impl<C> Views<C> {
         self.quorum.keep();
     }
 
-    /// All members adopt another configuration, with these rules, at this place in the order.
+    /// Adopts a new configuration and its rules, at the same point in the total order on all members.
     pub fn adopt(&mut self, rules: Rules, configuration: C) {
         self.reports.push_back(Report::Configured(configuration));
         self.quorum.adopt(rules);
-        // Members that had other rules may have come to another verdict on the same view.
+        // Members that had other rules may have decided differently for the same view.
         self.announce_again();
         self.decide();
     }
 
-    /// The same members, with the present verdict on their quorum.
+    /// Reports the same members again with the current quorum decision.
     fn announce_again(&mut self) {
         if self.is_transitional {
             return;
@@ -194,7 +190,7 @@ impl<C> Views<C> {
         self.quorum.handle_timeout(now)
     }
 
-    /// Lets everything pass once the verdict on the last view is certain.
+    /// Releases held events once quorum for the last view is decided.
     fn decide(&mut self) {
         if self.holds && !self.is_transitional && !self.quorum.is_undecided() {
             self.holds = false;

@@ -1,4 +1,4 @@
-//! The votes of a quorum device.
+//! Tests for quorum device votes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,7 +12,7 @@ const NOW: Instant = Instant(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RING: u64 = 1024;
 
-/// `me` of `nodes` nodes with one vote each, and a device with `votes`.
+/// Rules for node `me` in a cluster of `nodes` with one vote each, and a device with `votes`.
 fn rules(me: u32, nodes: u32, votes: u32) -> Rules {
     Rules {
         enabled: true,
@@ -143,9 +143,9 @@ fn with_lms_nodes_are_added_and_removed_although_the_votes_of_the_device_change(
     }
 }
 
-/// Whatever is allowed: while some nodes have the old rules and others the new ones, no two partitions
-/// have quorum, whichever of them has the votes of the device. Nodes that are only in one of the two
-/// configurations are down or have just started.
+/// During any allowed change, with some nodes on the old rules and some on the new, no two partitions are
+/// quorate, regardless of which holds the device's votes. Nodes in only one of the two configurations are
+/// down or newly started.
 #[test]
 fn no_allowed_change_lets_two_partitions_act() {
     let all = || (2..=5).flat_map(|nodes| [(nodes, 1), (nodes, lms(nodes))]);
@@ -226,8 +226,8 @@ fn what_was_said_about_a_device_does_not_count_for_the_next_one() {
     assert_eq!(counter.status().total_votes, 3);
 }
 
-/// The ring breaks while the last node says that it is ready. One has adopted the new witness, the
-/// other has not, and each may get the vote of its own one.
+/// The ring breaks while the last node reports that it is ready. One node has adopted the new witness and the
+/// other has not, so each may get its own witness's vote.
 #[test]
 fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
     let [mut old, mut new] = [1, 2].map(|me| counter(me, 2, 1));
@@ -243,7 +243,7 @@ fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
         assert!(!counter.is_quorate() && !counter.is_undecided(), "node {me}");
     }
 
-    // If nobody adopts it, everything is as before.
+    // If no node adopts the change, the old device still counts.
     let mut kept = counter(1, 2, 1);
     see(&mut kept, RING, &[1, 2]);
     kept.prepare(&moved(1, 2, 1));

@@ -1,8 +1,8 @@
-//! Nodes are shut down, lost, paused and started again while the network is partitioned: with
-//! `allow_downscale`, at most one partition has quorum at any time.
+//! Randomized shutdowns, losses, pauses and restarts during network partitions. With `allow_downscale`, at
+//! most one partition is quorate at any time.
 //!
-//! The ring is reduced to its guarantees: all members of a view know what each of them has attached, and
-//! those that go on together have seen the same messages. Some may not get as far as the others.
+//! The ring is modelled by its guarantees: all members of a view see each other's attachments, and those that
+//! continue together have delivered the same messages. Some members may lag behind the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,11 @@ type Attachments = BTreeMap<NodeId, Vec<u8>>;
 struct World {
     rng: Rng,
     rules: Rules,
-    /// The daemons that run.
+    /// Running daemons.
     nodes: BTreeMap<NodeId, Votequorum>,
-    /// Those that have said farewell.
+    /// Nodes that have announced their leave.
     leaving: BTreeSet<NodeId>,
-    /// The members of each partition. A node that is paused is in none.
+    /// The members of each partition. A paused node is in none.
     views: Vec<Vec<NodeId>>,
     ring: u64,
     seed: u64,
@@ -73,7 +73,7 @@ impl World {
         self.nodes.iter().map(|(id, node)| (*id, node.attachment())).collect()
     }
 
-    /// The members of a view agree on it.
+    /// Installs a view on all its members.
     fn install(&mut self, view: usize) {
         let members = self.views[view].clone();
         self.install_on(&members, &members, &self.attachments());
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// The members of a ring agree on it, and some of them install it.
+    /// Installs an agreed ring on only some of its members.
     fn install_on(&mut self, some: &[NodeId], members: &[NodeId], attachments: &Attachments) {
         self.ring += 1024;
         let said = members.iter().map(|id| (*id, attachments[id].clone())).collect();
@@ -98,7 +98,7 @@ impl World {
         assert!(verdicts.len() < 2, "seed {}: {members:?} do not agree", self.seed);
     }
 
-    /// The network changes, perhaps while a node is `leaving`: its message reaches only some.
+    /// Repartitions the network. The message of a `leaving` node reaches only some members.
     fn regroup(&mut self, leaving: Option<NodeId>) {
         let whole = self.rng.chance(600);
         let mut parts: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();
@@ -118,7 +118,7 @@ impl World {
             for id in parts.get(&part).into_iter().flatten().filter(|id| together.contains(id)) {
                 self.nodes.get_mut(id).expect("it runs").control(leaver, Control::Leave);
             }
-            // It may be delivered after the next ring was agreed.
+            // The message may be delivered after the next ring was agreed.
             if self.rng.chance(500) {
                 attachments = self.attachments();
             }
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// A daemon ends, and the other members of its view notice.
+    /// Stops a daemon and removes it from its view.
     fn end(&mut self, id: NodeId) {
         self.nodes.remove(&id);
         self.leaving.remove(&id);

@@ -30,21 +30,21 @@ fn ids(list: &[u32]) -> Vec<NodeId> {
     list.iter().copied().map(NodeId).collect()
 }
 
-/// One node's counter sees a view in which all others say the same as it does.
+/// Installs a view on one counter, with all members' attachments equal to its own.
 fn see(counter: &mut Votequorum, members: &[u32]) -> bool {
     let attachment = counter.attachment();
     let all = ids(members).into_iter().map(|m| (m, attachment.clone())).collect();
     counter.view(NOW, 1, &ids(members), &all)
 }
 
-/// Counters of several nodes see one view together and learn what the others know; they must agree.
+/// Installs one view on several counters, marks them up to date and asserts that they agree.
 fn together(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
     let verdict = briefly(counters, members);
     members.iter().for_each(|m| counters.get_mut(m).unwrap().up_to_date());
     verdict
 }
 
-/// The same, but the view ends before they have learned anything.
+/// Like `together`, but the view ends before the nodes have caught up.
 fn briefly(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
     let said = members.iter().map(|m| (NodeId(*m), counters[m].attachment())).collect();
     let ring = 1 + counters.values().map(Votequorum::device_ring).max().unwrap_or(0);
@@ -113,7 +113,7 @@ fn waiting_ends_by_joining_one_that_has_seen_all() {
     assert!(together(&mut all, &[1, 2, 3]), "the others have seen all");
 }
 
-/// The other one may have acted alone while this one was down.
+/// The other node may have acted alone while this one was down.
 #[test]
 fn one_of_two_that_met_the_other_only_briefly_waits_for_it_again() {
     let r = Rules { two_node: true, wait_for_all: true, ..rules(2) };
@@ -154,7 +154,7 @@ fn one_half_of_an_even_split_goes_on() {
     }
 }
 
-/// If it did, both halves would have quorum in the end.
+/// Otherwise both halves would eventually be quorate.
 #[test]
 fn the_next_node_of_a_list_does_not_break_ties_in_place_of_a_lost_one() {
     let r = Rules { tie_breaker: Some(TieBreaker::List(ids(&[3, 1]))), ..rules(4) };
@@ -223,7 +223,7 @@ fn who_is_left_behind_by_the_last_men_does_not_go_on_without_them() {
     let r = Rules { last_man_standing: window, wait_for_all: true, ..rules(5) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4, 5]));
-    // They are cut off one after the other, and the rest shrinks each time.
+    // Nodes are cut off one at a time, and the remaining partition shrinks each time.
     for left in 3..=5u32 {
         let rest: Vec<u32> = [1, 2, 3, 4].into_iter().filter(|n| *n < 8 - left).collect();
         assert!(!together(&mut all, &[8 - left]), "alone");
@@ -283,7 +283,7 @@ fn controls_survive_the_wire_and_nonsense_does_not() {
     }
 }
 
-/// What an exclusive partition knows is known to somebody in every other one that may ever act.
+/// An exclusive partition shares a member with every other partition that can ever act.
 #[test]
 fn any_two_exclusive_partitions_share_a_node_whatever_the_rules() {
     let tie = |breaker| Rules { tie_breaker: Some(breaker), ..rules(4) };
@@ -313,7 +313,7 @@ fn any_two_exclusive_partitions_share_a_node_whatever_the_rules() {
     }
 }
 
-/// What follows when the members of a partition want to adopt other rules.
+/// The result of a partition's attempt to adopt new rules.
 fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, Unsafe> {
     let mut counter = Votequorum::new(old.clone());
     see(&mut counter, members);
@@ -347,7 +347,7 @@ fn a_change_that_could_cost_or_double_the_quorum_is_refused() {
     assert_eq!(adoption(&rules(4), &[1, 2, 3, 4], &tie), Ok(true), "as a step of its own");
 }
 
-/// Only the network or a timeout is to change.
+/// Only network settings or a timeout change.
 #[test]
 fn rules_that_stay_the_same_are_never_refused() {
     let tie = Rules { tie_breaker: Some(TieBreaker::Lowest), ..rules(4) };
@@ -357,8 +357,8 @@ fn rules_that_stay_the_same_are_never_refused() {
     }
 }
 
-/// Whatever is allowed: no set of nodes is quorate by the old rules while one of the others is by
-/// the new ones.
+/// During any allowed change, no two disjoint sets of nodes are quorate, one under the old rules and one
+/// under the new.
 #[test]
 fn no_allowed_change_lets_two_partitions_act() {
     let tie = |on: bool| on.then_some(TieBreaker::Lowest);
@@ -389,7 +389,7 @@ fn no_allowed_change_lets_two_partitions_act() {
     assert!(allowed > 100, "{allowed}");
 }
 
-/// The counters see a view in which `last` has other rules than the rest.
+/// Installs a view in which node `last` has different rules from the rest.
 fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last: u32) {
     let said: BTreeMap<_, _> = members
         .iter()
@@ -434,7 +434,7 @@ fn a_partition_that_has_shrunk_keeps_quorum_when_a_node_gets_its_configuration()
             all.get_mut(m).unwrap().control(NodeId(1), Control::Shrink);
         }
     }
-    // One has another token timeout, the other one counts votes in another way.
+    // One node has a different token timeout; the other counts votes differently.
     assert!(together(&mut all, &[1, 2, 3]));
     all.insert(4, Votequorum::new(Rules { me: NodeId(4), ..rules(5) }));
     with_outdated(&mut all, &[1, 2, 3, 4], 4);
@@ -456,7 +456,7 @@ fn downscaling() -> BTreeMap<u32, Votequorum> {
     all
 }
 
-/// A node leaves in good order. Returns whether the others are quorate, before and after it has gone.
+/// Makes a node leave cleanly. Returns whether the others are quorate before and after it has gone.
 fn leave(all: &mut BTreeMap<u32, Votequorum>, members: &[u32], node: u32) -> [bool; 2] {
     let control = all.get_mut(&node).unwrap().farewell().expect("the others have to know");
     for member in members {
@@ -505,7 +505,7 @@ fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
     for id in 1..=3 {
         all.get_mut(&id).unwrap().control(NodeId(4), control);
     }
-    // Node 4 has not got its own message yet.
+    // Node 4 has not received its own message yet.
     let said: BTreeMap<_, _> = [1, 4].map(|n| (NodeId(n), all[&n].attachment())).into();
     let with_it = all.get_mut(&1).unwrap();
     assert!(!with_it.transitional(&ids(&[1, 4])));
@@ -513,7 +513,7 @@ fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
     assert!(together(&mut all, &[2, 3]), "two of the three that are expected");
 }
 
-/// They do not leave the ring at the same moment. Whoever is last must not be missed afterwards.
+/// The nodes leave the ring at different times. The last one must not remain expected.
 #[test]
 fn nodes_that_leave_together_are_not_expected_afterwards() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(7) };
@@ -521,7 +521,7 @@ fn nodes_that_leave_together_are_not_expected_afterwards() {
     assert!(together(&mut all, &[1, 2, 3, 4, 5, 6, 7]));
     for leaver in 4..=7 {
         let control = all.get_mut(&leaver).unwrap().farewell().unwrap();
-        // The others have not got the last message before the next ring is formed.
+        // The last message is not delivered to the others before the next ring forms.
         for counter in all.values_mut().filter(|_| leaver < 7) {
             counter.control(NodeId(leaver), control);
         }
@@ -535,7 +535,7 @@ fn nodes_that_leave_together_are_not_expected_afterwards() {
     assert_eq!(all[&1].status().expected_votes, 3);
 }
 
-/// Otherwise the votes of a lost node and of the one that is back would be enough for two partitions.
+/// Otherwise the votes of a lost node and of the rejoined one would allow two quorate partitions.
 #[test]
 fn a_node_that_has_left_is_expected_again_once_it_is_back() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(6) };
@@ -549,7 +549,7 @@ fn a_node_that_has_left_is_expected_again_once_it_is_back() {
     assert!(!together(&mut all, &[1, 2, 6]) && !together(&mut all, &[3, 4, 5]));
 }
 
-/// Otherwise three of seven nodes would be enough for it, while the other four go on.
+/// Otherwise three of seven nodes would give it quorum while the other four continue.
 #[test]
 fn a_node_that_was_paused_does_not_decide_who_is_expected() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(7) };
@@ -569,7 +569,7 @@ fn a_node_that_was_paused_does_not_decide_who_is_expected() {
     assert!(!together(&mut all, &[3, 6, 7]));
 }
 
-/// An operator has confirmed that they were down. One of those that did run is lost when they come.
+/// An operator confirmed that these nodes were down. One of the running nodes is lost when they join.
 #[test]
 fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(6) };
@@ -584,8 +584,7 @@ fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
     assert!(!together(&mut all, &[1, 2, 3]) && !together(&mut all, &[4, 5, 6]));
 }
 
-/// Whoever is cut off together with nodes that have just started must not outvote the others, who
-/// expect neither.
+/// A node partitioned together with newly started nodes must not outvote the others, which expect neither.
 #[test]
 fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
     let mut all = downscaling();
@@ -599,7 +598,7 @@ fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
     assert!(together(&mut cut, &[1, 2]) && !together(&mut cut, &[3, 4, 5]));
     assert!(together(&mut cut, &[1, 2, 3]) && together(&mut cut, &[1, 2, 3, 4, 5]));
 
-    // Two halves that meet again have quorum, although node 5 is still down.
+    // Two halves that merge are quorate, although node 5 is still down.
     assert!(together(&mut all, &[1, 2, 3, 4]));
     assert!(!together(&mut all, &[1, 2]) && !together(&mut all, &[3, 4]));
     assert!(together(&mut all, &[1, 2, 3, 4]));
@@ -620,7 +619,7 @@ fn two_of_the_last_men_that_part_do_not_both_find_others() {
     assert!(!together(&mut all, &[1, 3]) && !together(&mut all, &[2, 4, 5]));
 }
 
-/// Nodes 1 and 2, and one that only votes.
+/// Nodes 1 and 2, plus a vote-only node.
 fn with_arbiter() -> Rules {
     Rules { votes_only: [NodeId(3)].into(), ..rules(3) }
 }
@@ -635,7 +634,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_node_that_only_votes() {
     assert!(!together(&mut all, &[2]));
 }
 
-/// It may have been fenced, and the other node may have gone on since.
+/// The node may have been fenced, and the other may have continued since.
 #[test]
 fn a_node_that_has_just_started_does_not_go_on_with_one_that_only_votes() {
     let mut all = counters(&with_arbiter());
@@ -660,7 +659,7 @@ fn whether_a_node_only_votes_changes_while_enough_others_know_what_was_done() {
     assert_eq!(all[&2].may_adopt(&rules(3)), Err(Unsafe::TooEarly), "node 1 may be lost now");
 }
 
-/// Node 5 only votes, and so did node 4 until now.
+/// Node 5 is vote-only, as node 4 was until now.
 #[test]
 fn a_node_that_only_voted_does_not_go_on_before_it_knows_what_the_others_did() {
     let only = |voters: &[u32]| Rules { votes_only: ids(voters).into_iter().collect(), ..rules(5) };

@@ -1,4 +1,4 @@
-//! Members may be of different releases.
+//! Wire compatibility between releases.
 
 use std::collections::BTreeMap;
 

@@ -1,22 +1,23 @@
-//! Views with virtual synchrony, on top of one of Corosync's process groups. A pure state machine.
+//! Virtual synchrony on top of a Corosync process group, as a pure state machine.
 //!
-//! The daemons of a cluster are the members of a group. Corosync delivers their messages and the
-//! changes of the group in one order, but a member that joins knows nothing of the others. So after
-//! each change every member says what it is ([`Message::State`]), and the next view begins where the
-//! last of these messages is delivered: at the same place of the order on all members. Payloads that
-//! are delivered in between are ignored by all members, and their senders send them again.
+//! The cluster's daemons are the members of one group. Corosync delivers messages and group changes in total
+//! order, but a joining member knows nothing about the others. After each change every member therefore
+//! broadcasts its state ([`Message::State`]). The next view begins when the last state is delivered, at the
+//! same point on all members. Payloads delivered in between are ignored by all members and resent by their
+//! senders.
 //!
-//! When a ring breaks, each part gets different last messages, and Corosync reports the change only after
-//! them. So a payload is held back until a majority or all members have confirmed it, a safe one until all
-//! have. What is still held when the next view begins is delivered in a transitional view.
+//! When a ring breaks, each partition receives different final messages, and Corosync reports the change only
+//! afterwards. A payload is therefore held until a majority or all members have acknowledged it, and a safe
+//! payload until all have. Payloads still held when the next view begins are delivered in a transitional
+//! view.
 //!
-//! A process never joins the group twice. Hence the ring and the members identify a change, and a
-//! state that belongs to an earlier one cannot be taken for a newer.
+//! A process never joins the group twice. The ring and the members therefore identify a change, and a state
+//! from an earlier change cannot be mistaken for a newer one.
 //!
-//! Corosync counts the votes of hosts, whether a daemon runs there or not, and those of a quorum device.
-//! With them, daemons that have just started could continue with an old CIB. So if all members are new,
-//! they have no quorum until enough others have joined, whatever Corosync says. And a minority of the daemons
-//! is [outnumbered](View::outnumbered).
+//! Corosync counts the votes of all hosts, with or without a daemon, and of a quorum device. With these
+//! votes, newly started daemons could continue with a stale CIB. If all members are new, they are therefore
+//! inquorate until enough others join, regardless of Corosync's quorum. A minority of the daemons is also
+//! marked [outnumbered](View::outnumbered).
 
 #![forbid(unsafe_code)]
 
@@ -27,132 +28,124 @@ use membership_base::{Delivered, Guarantee, Instant, NodeId, Versions, View};
 use membership_quorum::{Rules, Votequorum};
 use serde::{Deserialize, Serialize};
 
-/// The largest part of a message, in bytes. Corosync takes up to 1 MB at a time.
+/// Maximum fragment size in bytes. Corosync accepts up to 1 MB at a time.
 const PART: usize = 256 << 10;
-/// A member sends no more while this many bytes of it are under way.
+/// A member stops sending while this many of its bytes are in flight.
 const UNDER_WAY_MAX: usize = 4 << 20;
-/// Nor while this many are held back here, because members have not confirmed them.
+/// A member also stops sending while it holds this many unacknowledged bytes.
 const HELD_MAX: usize = 16 << 20;
-/// How often each member shows that it is alive.
+/// Heartbeat interval.
 const BEAT: Duration = Duration::from_secs(1);
-/// A member is excluded if nothing is heard of it while this many beats of another one are delivered: its
-/// process hangs. Corosync itself notices only whether the process and its host are alive. Time alone says
-/// nothing, as Corosync delivers nothing while it forms a ring.
+/// A member is considered hung and evicted if it stays silent while this many heartbeats of another member
+/// are delivered. Corosync only detects dead processes and hosts. Elapsed time is not usable, because
+/// Corosync delivers nothing during ring formation.
 const BEATS_MISSED_MAX: u32 = 5;
-/// What the number of Corosync's ring is multiplied by for its first view. That leaves room for further views in
-/// it, below those of the next ring: the store relies on that where a term has not reached all disks.
+/// Multiplier from a Corosync ring number to its first view id. This leaves room for further views below the
+/// next ring's ids, which the store relies on when a term has not reached all disks.
 const VIEWS_PER_RING: u64 = 256;
-/// The first version of the protocol that leaves such room.
+/// First protocol version that uses [`VIEWS_PER_RING`].
 const VIEWS_PER_RING_SINCE: u8 = 11;
-/// The first one in which all payloads are confirmed, and not only safe ones.
+/// First protocol version that acknowledges all payloads, not only safe ones.
 const CONFIRMS_ALL_SINCE: u8 = 11;
 
 /// A member of the group: one run of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Process {
-    /// Its node.
     pub node: NodeId,
-    /// Its process number.
     pub pid: u32,
 }
 
-/// What identifies a ring of Corosync.
+/// A Corosync ring id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ring {
-    /// The node that has formed it.
+    /// The ring's representative.
     pub node: u32,
-    /// Its sequence number.
     pub seq: u64,
 }
 
-/// What happens, in the order in which Corosync reports it.
+/// An input, in the order reported by Corosync.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The members of the group have changed.
     Members {
-        /// All members, with the local process.
+        /// All members, including the local process.
         members: BTreeSet<Process>,
-        /// Those that have left it.
         left: Vec<Process>,
     },
     /// Corosync has formed another ring, with these nodes.
     Ring(Ring, Vec<NodeId>),
-    /// Corosync's verdict on quorum.
+    /// Corosync's quorum decision.
     Quorum {
-        /// The ring that it is about.
         ring: Ring,
         /// Whether this partition may act.
         quorate: bool,
     },
     /// A message to the group.
     Message {
-        /// The sender.
         from: Process,
         /// The bytes of [`Effect::Send`].
         bytes: Vec<u8>,
     },
     /// Send this to all members.
     Submit {
-        /// The payload.
         bytes: Vec<u8>,
-        /// When it may be delivered.
         guarantee: Guarantee,
     },
-    /// Corosync has read its configuration again.
+    /// Corosync has reloaded its configuration.
     Reloaded,
-    /// This node has learned what the members of the view with this number did without it.
+    /// This node has caught up with the members of the view with this id.
     Synced(u64),
-    /// The operator says not to wait for other nodes.
+    /// The operator cancelled the wait for other nodes.
     Unblocked,
 }
 
-/// What is to be done.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Send this to the group.
     Send(Vec<u8>),
-    /// A new membership, or a new verdict on quorum.
+    /// A new membership or quorum decision.
     View(View),
     /// A message, in order.
     Deliver(Delivered),
-    /// Read the configuration: from here on, all members use the new one.
+    /// Reload the configuration; all members use the new one from this point.
     Configure,
     /// Log this for the operator.
     Warning(String),
-    /// The others continue without this process, which did not respond, or which uses other versions
-    /// of the protocol. It must end.
+    /// This process was evicted because it was unresponsive or has incompatible protocol versions. It must
+    /// exit.
     Excluded(String),
 }
 
-/// What the members say to each other.
+/// A message between members.
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
-    /// What a member is, after a change.
+    /// A member's state after a change.
     State { change: Change, state: State },
-    /// A member's verdict on quorum has changed.
+    /// A member's quorum decision has changed.
     Quorum { ring: Ring, quorate: bool },
-    /// A payload, or a part of one that is too large for Corosync.
+    /// A payload, or a fragment of one that is too large for Corosync.
     Part {
         last: bool,
         safe: bool,
-        // Read and written as a whole, not byte by byte.
+        // Serialized in bulk, not byte by byte.
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    /// The sender has received this many of the payloads that are confirmed in the view.
+    /// Cumulative acknowledgement: the sender has received `count` of the view's numbered payloads.
     Received { view: u64, count: u64 },
-    /// The sender is alive.
+    /// Heartbeat.
     Beat,
-    /// A member does not respond.
+    /// Evicts an unresponsive member.
     Exclude(Process),
     /// Corosync's configuration has changed.
     Reloaded,
-    /// The operator has ended the members' wait. Never sent while one has only version 10, as that does
-    /// not wait.
+    /// The operator cancelled the wait. Never sent while a member is limited to version 10, which does not
+    /// wait.
     GoOn,
 }
 
-/// Follows the state of a member that would wait. Version 10 ignores it.
+/// Trailer byte after the state of a member that would wait. Version 10 ignores it.
 const WAITS: u8 = 1;
 
 impl Message {
@@ -173,7 +166,7 @@ impl Message {
     }
 }
 
-/// What identifies a change of the group.
+/// Identifies a group membership change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Change {
     ring: Ring,
@@ -182,12 +175,12 @@ struct Change {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct State {
-    /// The number of its last view, or of the transitional one that will follow it.
+    /// Id of the member's last view, or of the transitional view that will follow it.
     last: u64,
     versions: Versions,
-    /// Its verdict on quorum in this ring, if it has one yet.
+    /// The member's quorum decision in this ring, if any.
     quorate: Option<bool>,
-    /// It is new, and by its own configuration too few are here to go on.
+    /// The member is new, and its configuration requires more members to proceed.
     #[serde(skip)]
     waits: bool,
 }
@@ -195,7 +188,7 @@ struct State {
 /// A payload that is held back.
 struct Held {
     delivered: Delivered,
-    /// Its number in this view, if it has to be confirmed.
+    /// Sequence number in this view, if the payload needs acknowledgement.
     number: Option<u64>,
     safe: bool,
 }
@@ -206,47 +199,47 @@ pub struct Group {
     versions: Versions,
     rules: Rules,
     votes: Votequorum,
-    /// This process has yet to learn what the cluster did before it started.
+    /// This process has not yet caught up with the cluster since it started.
     is_new: bool,
     /// The members of the view are all new, and wait for others.
     waits: bool,
     /// The nodes in Corosync's ring, with or without a daemon.
     hosts: Vec<NodeId>,
-    /// The ring and the members now, without those that were excluded.
+    /// The current ring and members, without evicted ones.
     now: Change,
     excluded: BTreeSet<Process>,
     view: View,
-    /// The members of the last view that have been with this one ever since.
+    /// Members of the last view that have stayed with this process since.
     transitional: BTreeSet<Process>,
     met: BTreeSet<NodeId>,
-    /// A view has to be agreed on.
+    /// A new view is being formed.
     forming: bool,
     states: BTreeMap<Process, State>,
     verdicts: BTreeMap<Process, bool>,
     own_verdict: Option<(Ring, bool)>,
     held: VecDeque<Held>,
     held_bytes: usize,
-    /// Payloads to be confirmed in this view, and how many of them each member has received.
+    /// Number of payloads that need acknowledgement in this view, and each member's acknowledged count.
     numbered: u64,
     received: BTreeMap<Process, u64>,
-    /// A confirmation is under way. The next one waits for it, and so covers more.
+    /// An acknowledgement is in flight. The next one waits for it and so covers more payloads.
     is_confirming: bool,
-    /// The beginnings of payloads.
+    /// Partially reassembled payloads.
     parts: BTreeMap<Process, Vec<u8>>,
-    /// Payloads to be sent, and whether they are safe; and those that were sent and not yet delivered.
+    /// Unsent payloads with their safe flag, and payloads sent but not yet delivered.
     outbox: VecDeque<(Vec<u8>, bool)>,
     under_way: VecDeque<(Vec<u8>, bool)>,
     outbox_bytes: usize,
     under_way_bytes: usize,
-    /// How many of our own beats were delivered since something was heard of a member.
+    /// Local heartbeats delivered since the last message from each member.
     missed: BTreeMap<Process, u32>,
-    /// When to send the next beat; `None` until the last one has been delivered.
+    /// When to send the next heartbeat; `None` until the previous one is delivered.
     beat_at: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
 impl Group {
-    /// Before the process has joined the group.
+    /// Creates the state machine, before the process has joined the group.
     pub fn new(now: Instant, me: Process, versions: Versions, rules: Rules) -> Group {
         Group {
             me,
@@ -286,7 +279,7 @@ impl Group {
         &self.view
     }
 
-    /// The ring of Corosync.
+    /// The current Corosync ring.
     pub fn ring(&self) -> Ring {
         self.now.ring
     }
@@ -296,18 +289,17 @@ impl Group {
         self.waits
     }
 
-    /// Bytes that were submitted, and that Corosync has not ordered yet.
+    /// Bytes submitted but not yet ordered by Corosync.
     pub fn backlog(&self) -> usize {
         self.outbox_bytes + self.under_way_bytes
     }
 
-    /// Other votes are configured.
+    /// Applies new quorum rules.
     pub fn configure(&mut self, rules: Rules) {
         self.votes = Votequorum::new(rules.clone());
         self.rules = rules;
     }
 
-    /// Takes an input.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Members { members, left } => self.members_changed(members, &left),
@@ -327,7 +319,7 @@ impl Group {
             }
             Input::Reloaded => self.send(&Message::Reloaded),
             Input::Synced(view) => {
-                // Members without quorum, and those of a transitional view, may all be new.
+                // The members of an inquorate or transitional view may all be new.
                 self.is_new &= view != self.view.id || !self.view.quorate || self.forming;
             }
             Input::Unblocked => {
@@ -342,14 +334,12 @@ impl Group {
         self.beat_at
     }
 
-    /// The time has come.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.beat_at.take_if(|at| *at <= now).is_some() {
             self.send(&Message::Beat);
         }
     }
 
-    /// What is to be done next.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -369,7 +359,7 @@ impl Group {
         self.changed();
     }
 
-    /// The next view has to be agreed on, possibly instead of one that was not.
+    /// Starts forming the next view, abandoning any formation in progress.
     fn changed(&mut self) {
         self.forming = true;
         self.met.extend(self.now.members.iter().map(|process| process.node));
@@ -393,14 +383,14 @@ impl Group {
         }
     }
 
-    /// Delivers what is still held back, to those that have received the same and go on to `next` together.
+    /// Delivers held payloads to the members that received the same messages and move to `next` together.
     fn end_view(&mut self, next: &View) {
         if self.held.is_empty() {
             return;
         }
         let members = next.transitional_members.clone();
         let exclusive = self.votes.is_exclusive(&members);
-        // Corosync gives no verdict on them, unless they are all members of one of the two views.
+        // Corosync's quorum decision applies only if these members match one of the two views.
         let judged = [next, &self.view].into_iter().find(|view| view.members == members);
         let quorate = judged.map_or(exclusive || self.rules.two_node, |view| view.quorate);
         self.announce(View {
@@ -470,7 +460,7 @@ impl Group {
             Message::Beat => {}
             Message::Exclude(process) => self.exclude(from, process),
             Message::Reloaded => self.effects.push_back(Effect::Configure),
-            // The sender repeats it in the next view, if that is necessary.
+            // The sender repeats the message in the next view if necessary.
             Message::GoOn if self.forming => {}
             Message::GoOn => {
                 self.is_new &= !std::mem::take(&mut self.waits);
@@ -513,13 +503,13 @@ impl Group {
             self.excluded.insert(process);
             self.transitional.remove(&process);
         }
-        // A member that has joined since did not know that it was excluded, and needs the states again.
+        // A member that joined since did not know of the eviction and needs the states again.
         if was_member || self.forming {
             self.changed();
         }
     }
 
-    /// Begins the next view if everything about its members is known.
+    /// Installs the next view once all members' states are known.
     fn install(&mut self) {
         let members = &self.now.members;
         let is_known =
@@ -572,11 +562,12 @@ impl Group {
         if votes.keys().all(is_here) || !wait_for_all && self.votes.is_exclusive(&members) {
             return false;
         }
-        // If a minority has quorum by its own votes, the operator has asked for that.
+        // A minority that is quorate by its own votes was explicitly allowed by the operator.
         self.rules.waits() || !two_node && !self.hosts.iter().all(is_here)
     }
 
-    /// See [`View::outnumbered`]. If a minority has quorum by its own votes, the operator has asked for that.
+    /// See [`View::outnumbered`]. A minority that is quorate by its own votes was explicitly allowed by the
+    /// operator.
     fn are_outnumbered(&self, members: &[NodeId]) -> bool {
         let Rules { votes, votes_only, .. } = &self.rules;
         let is_absent = |node: &&NodeId| !members.contains(node) && !votes_only.contains(node);
@@ -584,14 +575,14 @@ impl Group {
         self.hosts.iter().any(|host| absent.contains(host)) && self.votes.is_exclusive(&absent)
     }
 
-    /// Ends the wait of all members, if the operator has ended it here.
+    /// Cancels the wait on all members if the operator cancelled it locally.
     fn end_wait(&mut self) {
         if self.waits && !self.forming && !self.is_new {
             self.send(&Message::GoOn);
         }
     }
 
-    /// Whether the members have quorum. Warns if only their wait withholds it.
+    /// Whether the members are quorate. Warns if only the wait prevents quorum.
     fn judge(&mut self) -> bool {
         let has_votes = self.verdicts.values().all(|quorate| *quorate);
         if has_votes && self.waits && self.is_new {
@@ -602,13 +593,13 @@ impl Group {
             );
         }
         let quorate = has_votes && !self.waits;
-        // A member that goes on alone has nobody to learn from.
+        // A sole member has no peer to catch up from.
         self.is_new &= !quorate || self.now.members.len() > 1;
         quorate
     }
 
-    /// The newest version of the protocol that all members can use. Whoever cannot talk to the member
-    /// that has been there for longest has to go.
+    /// The highest protocol version common to all members. Members incompatible with the oldest member are
+    /// evicted.
     fn common_version(&mut self) -> Option<u8> {
         let oldest = self
             .states
@@ -630,7 +621,7 @@ impl Group {
         common.map(|versions| versions.highest)
     }
 
-    /// A verdict on quorum has changed.
+    /// Re-evaluates quorum after a member's decision changed.
     fn count_again(&mut self) {
         if self.forming {
             return self.install();
@@ -651,7 +642,7 @@ impl Group {
         }
     }
 
-    /// A payload at its place in the order.
+    /// Handles a payload delivered in total order.
     fn accept(&mut self, delivered: Delivered, safe: bool) {
         let needs_confirmation = safe || self.view.version >= CONFIRMS_ALL_SINCE;
         self.numbered += u64::from(needs_confirmation);
@@ -665,7 +656,7 @@ impl Group {
         self.confirm();
     }
 
-    /// Tells the others which payloads have arrived here.
+    /// Acknowledges the payloads received so far.
     fn confirm(&mut self) {
         let is_news = self.received.get(&self.me).is_none_or(|told| *told < self.numbered);
         if is_news && !self.held.is_empty() && !self.is_confirming && !self.forming {
@@ -674,7 +665,7 @@ impl Group {
         }
     }
 
-    /// Delivers what no longer has to wait for confirmations.
+    /// Delivers the payloads that have enough acknowledgements.
     fn release(&mut self) {
         while self.held.front().is_some_and(|held| self.may_deliver(held)) {
             let Some(held) = self.held.pop_front() else { return };
@@ -690,7 +681,7 @@ impl Group {
         have.len() == self.now.members.len() || (!held.safe && self.votes.is_exclusive(&have))
     }
 
-    /// Adds a part to the payload that it belongs to.
+    /// Appends a fragment to its payload.
     fn part(&mut self, from: Process, last: bool, safe: bool, bytes: Vec<u8>) {
         let begun = self.parts.remove(&from);
         let bytes = match begun {
@@ -710,7 +701,7 @@ impl Group {
         self.accept(Delivered { sender: from.node, bytes }, safe);
     }
 
-    /// Sends what may be sent now.
+    /// Sends as much as flow control allows.
     fn pump(&mut self) {
         while !self.forming && self.under_way_bytes < UNDER_WAY_MAX && self.held_bytes < HELD_MAX {
             let Some((bytes, safe)) = self.outbox.pop_front() else { return };
@@ -726,10 +717,10 @@ impl Group {
     }
 }
 
-/// Whether Corosync's quorum proves that no other partition has it, where the daemons have no majority. It
-/// does if the other votes are those of nodes that only vote, as each of them is in one ring. It does not with
-/// a quorum device: `corosync-qdevice` may keep a vote that the witness has given to others, indefinitely with
-/// `lms` and `wait_for_all`.
+/// Whether Corosync's quorum rules out another quorate partition when the daemons lack a majority. True if
+/// the other votes belong to vote-only nodes, since each is in a single ring. False with a quorum device:
+/// `corosync-qdevice` may keep a vote that the witness has reassigned, indefinitely with `lms` and
+/// `wait_for_all`.
 fn quorum_is_sole(rules: &Rules) -> bool {
     rules.enabled && !rules.votes_only.is_empty() && rules.device.is_none()
 }

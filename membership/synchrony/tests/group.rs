@@ -1,4 +1,4 @@
-//! Random changes of a process group, as Corosync reports them, and what its members make of them.
+//! Tests the state machine against a simulated Corosync with random process group changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,19 +7,19 @@ use membership_base::{Guarantee, Instant, NodeId, PROTOCOL, Rng, Versions, View}
 use membership_quorum::{Device, Rules};
 use membership_synchrony::{Effect, Group, Input, Process, Ring};
 
-/// The nodes of the cluster.
+/// Cluster size.
 const NODES: u32 = 5;
-/// More than Corosync takes at a time.
+/// Larger than the maximum fragment size.
 const LARGE: usize = 600 << 10;
 
-/// A payload: its number, and its length with the filling.
+/// A payload's number and its padded length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Payload {
     number: u64,
     length: usize,
 }
 
-/// Follows the number of each payload.
+/// Padding that follows each payload's number.
 static FILLING: [u8; LARGE] = [7; LARGE];
 
 impl Payload {
@@ -42,7 +42,7 @@ struct Member {
     group: Group,
     /// Messages that Corosync has not ordered yet.
     unsent: VecDeque<Vec<u8>>,
-    /// What Corosync has yet to report.
+    /// Events that Corosync has not reported yet.
     reports: VecDeque<Input>,
     /// The group, as Corosync has last reported it.
     seen: BTreeSet<Process>,
@@ -56,7 +56,7 @@ struct World {
     random: Rng,
     now: Instant,
     members: BTreeMap<Process, Member>,
-    /// The part of the network that a node is in.
+    /// Each node's network partition.
     part: BTreeMap<NodeId, u32>,
     ring_seq: u64,
     pids: u32,
@@ -78,7 +78,7 @@ fn rules(me: NodeId) -> Rules {
     }
 }
 
-/// The nodes in a part of the network.
+/// The nodes in a partition.
 fn hosts(parts: &BTreeMap<NodeId, u32>, part: u32) -> Vec<NodeId> {
     parts.iter().filter(|(_, other)| **other == part).map(|(node, _)| *node).collect()
 }
@@ -131,7 +131,7 @@ impl World {
         self.members.keys().filter(|process| self.part[&process.node] == part).copied().collect()
     }
 
-    /// Tells the members in this part of the network who is in the group now.
+    /// Reports the current group membership to the members in this partition.
     fn group_changed(&mut self, part: u32) {
         let members = self.in_part(part);
         for process in &members {
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// The network falls into other parts. Those that were together before have the same messages.
+    /// Repartitions the network. Nodes from the same previous partition have the same messages.
     fn split(&mut self, parts: u64) {
         let before = self.part.clone();
         for part in self.part.values_mut() {
@@ -191,7 +191,7 @@ impl World {
         }
     }
 
-    /// A member takes its next report.
+    /// Feeds a member its next input.
     fn step(&mut self, process: Process) {
         let now = self.now;
         let Some(member) = self.members.get_mut(&process) else { return };
@@ -217,14 +217,14 @@ impl World {
         self.members.keys().nth(at).copied()
     }
 
-    /// The daemons on these nodes end, and Corosync goes on there.
+    /// Stops the daemons on these nodes while Corosync keeps running.
     fn stop(&mut self, nodes: &[u32]) {
         self.members.retain(|process, _| !nodes.contains(&process.node.0));
         self.group_changed(0);
         self.settle();
     }
 
-    /// Whether the members have quorum once nothing happens any more.
+    /// Whether the members are quorate once the system has settled.
     #[track_caller]
     fn is_quorate(&mut self) -> bool {
         self.settle();
@@ -234,7 +234,7 @@ impl World {
         verdicts.contains(&true)
     }
 
-    /// Until nobody has anything left to do.
+    /// Runs until all queues are empty.
     fn settle(&mut self) {
         loop {
             let busy = |m: &Member| !m.unsent.is_empty() || !m.reports.is_empty();
@@ -262,14 +262,14 @@ impl Member {
         }
     }
 
-    /// The payloads of this node that were delivered to it.
+    /// The node's own payloads that were delivered back to it.
     fn own(&self, node: NodeId) -> Vec<Payload> {
         let all = self.told.iter().flat_map(|(_, payloads)| payloads);
         all.filter(|(sender, _)| *sender == node).map(|(_, payload)| *payload).collect()
     }
 }
 
-/// Members that proceed from one view to the next together have been told the same.
+/// Asserts that members that move to the next view together delivered the same payloads.
 fn compare(members: &[(Process, Vec<Told>)]) {
     for (a, told) in members {
         for pair in told.windows(2) {
@@ -494,8 +494,8 @@ fn new_daemons_wait_unless_their_own_votes_were_meant_to_suffice() {
     assert!(!waits(&voters, &[1, 2], &[1, 2, 3]), "nobody else has a CIB");
 }
 
-/// The daemons of these nodes start and are a group. Corosync, whose ring has these hosts, gives them quorum,
-/// takes it, and gives it again.
+/// Starts the daemons on `nodes` as one group, in a Corosync ring of `hosts`. Corosync then grants, revokes
+/// and grants quorum.
 fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> Vec<View> {
     let (now, ring) = (Instant::default(), Ring { node: 1, seq: 4 });
     let process = |node: &u32| Process { node: NodeId(*node), pid: 1 };
@@ -510,7 +510,7 @@ fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> V
         group.handle(now, input);
         while let Some(effect) = group.poll_effect() {
             match effect {
-                // All members say the same.
+                // All members send the same message.
                 Effect::Send(bytes) => {
                     let said =
                         |from: &Process| Input::Message { from: *from, bytes: bytes.clone() };
@@ -549,7 +549,7 @@ fn what_only_a_minority_has_received_is_not_delivered_with_quorum() {
     world.settle();
     let alone = *world.members.keys().next().unwrap();
     world.submit(alone, Guarantee::Agreed);
-    // It is among the last messages of the ring, which the others do not get.
+    // The message is among the ring's last ones, which the others do not receive.
     let bytes = world.members.get_mut(&alone).unwrap().unsent.pop_front().unwrap();
     world.report(alone, Input::Message { from: alone, bytes });
     world.members.retain(|process, _| *process == alone);
@@ -587,7 +587,7 @@ fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
     views(rules, nodes, nodes, Some(Input::Unblocked)).iter().map(|view| view.sole).collect()
 }
 
-/// A node that is cut off may keep its vote, and then feeds its watchdog.
+/// A partitioned node may keep its vote and then keeps feeding its watchdog.
 #[test]
 fn the_vote_of_corosync_qdevice_does_not_prove_that_nobody_else_has_quorum() {
     let with = |votes: u32| Rules {

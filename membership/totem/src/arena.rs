@@ -1,18 +1,17 @@
-//! Memory for frames. An allocation for each of them would cost more than to fill it.
+//! Arena for frame buffers. Allocating each frame separately would cost more than filling it.
 
 use bytes::BytesMut;
 
-/// How much is allocated at once. It is free again when the last frame in it is dropped.
+/// Block size. A block is freed when its last frame is dropped.
 const BLOCK: usize = 64 << 10;
 
 #[derive(Default)]
 pub(crate) struct Arena(BytesMut);
 
 impl Arena {
-    /// An empty buffer with room for `size` bytes. What is written to it is taken out with
-    /// [`BytesMut::split`].
+    /// Returns an empty buffer with room for `size` bytes. Extract the contents with [`BytesMut::split`].
     pub(crate) fn room(&mut self, size: usize) -> &mut BytesMut {
-        // While nothing in it is in use, the same few pages are used over and over.
+        // If the block is unused, reclaim it so that the same few pages are reused.
         if !self.0.try_reclaim(BLOCK.max(size)) && self.0.capacity() < size {
             self.0 = BytesMut::with_capacity(BLOCK.max(size));
         }

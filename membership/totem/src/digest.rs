@@ -1,14 +1,14 @@
-//! The running digest of a ring's messages. It detects differences between members; it does not protect
-//! against somebody with the key. Members compare it, so it is part of the protocol.
+//! The running digest of a ring's messages. It detects divergence between members but does not protect
+//! against an attacker who has the key. Members compare it, so it is part of the protocol.
 
 use crate::wire::Data;
 
-/// From this version of the protocol on, most of a body is taken in several lanes.
+/// First protocol version that hashes the bulk of a body in parallel lanes.
 const LANES_SINCE: u8 = 11;
-/// A processor works on them at the same time, which matters: this is done for every byte on the ring.
+/// The CPU processes the lanes in parallel, which matters because every byte on the ring is hashed.
 const LANES: usize = 4;
 
-/// Extends the digest `before` by a message, as this version of the protocol does.
+/// Extends the digest `before` with a message, using the algorithm of protocol `version`.
 pub(crate) fn extend(before: u64, data: &Data, version: u8) -> u64 {
     let flags = u64::from(data.safe) | u64::from(data.recovered) << 1;
     let head = [data.seq, u64::from(data.origin.0), flags, data.body.len() as u64];

@@ -37,18 +37,16 @@ use keys::Spare;
 pub use peers::Liveness;
 use peers::{Peer, SOON};
 
-/// Ring sequence numbers are made durable this far ahead, so that forming a ring never waits for
-/// the disk.
+/// Ring sequence numbers are persisted this far ahead, so that ring formation never waits for the disk.
 const PERSIST_AHEAD: u64 = 1 << 20;
 
-/// After a pause the token has to come twice: only the second time it is certain that it has
-/// visited all members since.
+/// Token visits required after a pause: only the second proves that the token has since visited all members.
 const DOUBTFUL_VISITS: u8 = 2;
 
-/// The longest wait of a starting node for others that keep coming.
+/// Upper limit on a starting node's wait while further nodes keep appearing.
 const START_MAX: Duration = Duration::from_secs(5);
 
-/// The farewell is not repeated later, so several datagrams are sent at once.
+/// The leave message is never retransmitted, so several copies are sent at once.
 const LEAVE_REPEAT: usize = 3;
 
 /// Inputs from the driver.
@@ -58,57 +56,53 @@ pub enum Input {
     Start,
     /// A datagram arrived on a link.
     Packet {
-        /// The link's number.
         link: u8,
-        /// The datagram. It is decrypted where it is.
+        /// The datagram; decrypted in place.
         bytes: BytesMut,
     },
     /// Send a message to all members, the local node included.
     Submit {
         /// Returned in [`Effect::Refused`].
         ticket: u64,
-        /// The message.
         bytes: Vec<u8>,
-        /// When it may be delivered.
         guarantee: Guarantee,
     },
-    /// What all members of the next view should know about this one: at most 64 bytes, the rest is
-    /// cut off. See [`RingView::attachments`].
+    /// Sets the data that all members of the next view receive about this node, truncated to 72 bytes. See
+    /// [`RingView::attachments`].
     Attach(Vec<u8>),
-    /// Use another configuration from now on. All members have to receive it at the same point of
-    /// the order.
+    /// Switches to a new configuration. All members must receive it at the same point in the total order.
     Configure(Box<Configuration>),
-    /// Whether a silent member keeps its place for [`Timing::tolerated`](crate::Timing::tolerated), during
-    /// which nothing is delivered. It applies to those that fall silent from now on. All members should be
-    /// told the same: the first one that gives a member up decides.
+    /// Whether a silent member is kept for [`Timing::tolerated`](crate::Timing::tolerated), during which
+    /// nothing is delivered. Applies to members that fall silent from now on. All members should use the same
+    /// setting, because the first to declare a member lost decides.
     ToleratePauses(bool),
-    /// Another key, of an encrypted ring.
+    /// Rotates the key of an encrypted ring.
     Key(KeyChange),
     /// Leave the ring; the machine does nothing afterwards.
     Leave,
-    /// The host of this peer has answered a datagram: nobody listens on the port.
+    /// The peer's host replied to a datagram with "port unreachable".
     PortClosed(NodeId),
 }
 
 /// A new membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingView {
-    /// Grows with every view.
+    /// Increases with every view.
     pub id: u64,
     /// The ring. A transitional view has the id of the ring that is about to be installed.
     pub ring: RingId,
-    /// Ascending.
+    /// In ascending order.
     pub members: Vec<NodeId>,
     /// The transitional members: those that moved here with us from the previous view, ascending.
     pub transitional_members: Vec<NodeId>,
-    /// Members of rings that were agreed since the previous view and not installed here, ascending:
-    /// any of them may have installed such a ring. Empty in a transitional view.
+    /// Members of rings committed since the previous view but not installed locally, ascending. Any of them
+    /// may have installed such a ring. Empty in a transitional view.
     pub met: Vec<NodeId>,
     /// Each member's attachment at the time the view was agreed; the same on all members. Empty in
     /// a transitional view.
     pub attachments: BTreeMap<NodeId, Vec<u8>>,
-    /// The newest version of the protocol between nodes that all members can use; that of the
-    /// previous view in a transitional one.
+    /// The highest cluster protocol version that all members support. A transitional view keeps the previous
+    /// view's version.
     pub version: u8,
     /// Announced only to deliver messages that could not become safe in the previous view; another
     /// view follows immediately.
@@ -122,7 +116,7 @@ pub enum Reason {
     Start,
     /// The node has gone silent.
     Silent(NodeId),
-    /// The node left on its own.
+    /// The node left voluntarily.
     Left(NodeId),
     /// The node was restarted.
     Restarted(NodeId),
@@ -138,7 +132,7 @@ pub enum Reason {
     NoConsensus,
     /// The local node was paused for so long that its view may be outdated.
     Paused,
-    /// The node does not receive messages although its heartbeats arrive.
+    /// The node sends heartbeats but does not receive messages.
     NotReceiving(NodeId),
     /// The node has different messages than we have under the same sequence numbers.
     Diverged(NodeId),
@@ -146,41 +140,33 @@ pub enum Reason {
     Configured,
 }
 
-/// Effects for the driver to carry out.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send a datagram; the same bytes may go to several nodes.
     Transmit {
-        /// The receiver.
         to: NodeId,
-        /// The link to use.
         link: u8,
-        /// The datagram.
         bytes: Bytes,
     },
-    /// Send a datagram that measures which size arrives: it must not be fragmented, neither here nor
-    /// on its way.
+    /// Send a path MTU probe. It must not be fragmented, locally or in transit.
     Probe {
-        /// The receiver.
         to: NodeId,
-        /// The link to use.
         link: u8,
-        /// The datagram.
         bytes: Bytes,
     },
-    /// A message, at its place in the order.
+    /// Deliver a message, in total order.
     Deliver(Delivered),
-    /// A new membership, at its place in the order.
+    /// Install a new membership, in total order with the messages.
     View(RingView),
-    /// A submitted message was refused: too many are waiting, it is too large, or the ring was
-    /// left.
+    /// A submitted message was rejected: the backlog is full, the message is too large, or the node has left
+    /// the ring.
     Refused {
         /// The ticket of its `Submit`.
         ticket: u64,
-        /// The message.
         bytes: Vec<u8>,
     },
-    /// Make this durable soon, and pass it as `Settings::ring_seq` at the next start.
+    /// Persist this soon, and pass it as `Settings::ring_seq` at the next start.
     Persist {
         /// No ring below this number will be used after a restart.
         ring_seq: u64,
@@ -189,76 +175,59 @@ pub enum Effect {
     Gathering(Reason),
     /// A peer's liveness changed.
     Peer {
-        /// The peer.
         node: NodeId,
-        /// What it is now.
         liveness: Liveness,
     },
     /// A link to a peer went up or down.
     Link {
-        /// The peer.
         node: NodeId,
-        /// The link's number.
         link: u8,
-        /// Whether it works.
         up: bool,
     },
-    /// One of several links to a peer has failed, and not just for a moment, or works again.
+    /// One of several links to a peer has a sustained failure, or has recovered.
     Outage {
-        /// The peer.
         node: NodeId,
-        /// The link's number.
         link: u8,
-        /// Whether it has failed.
         failed: bool,
     },
-    /// The local node was paused for this long, so its view of the cluster may be outdated. So may
-    /// be the datagrams that arrived meanwhile: the driver should discard them.
+    /// The local node was paused for this long, so its view may be stale. The driver should discard datagrams
+    /// that arrived meanwhile, which may be stale too.
     Paused(Duration),
     /// A peer has different messages than we have under the same sequence numbers, which must never
     /// happen. We leave its ring and enter the next view without transitional members, so that the
     /// layers above compare their state.
     Diverged {
-        /// The peer.
         with: NodeId,
-        /// The sequence number of a message up to which the two orders differ.
+        /// The two orders differ at or before this sequence number.
         seq: u64,
     },
-    /// A peer has restarted with an incarnation that is not larger than the previous one: its state
-    /// folder was lost and its clock set back, or it runs twice.
+    /// A peer restarted without increasing its incarnation: it lost its state directory and its clock was set
+    /// back, or it is running twice.
     IncarnationFell {
-        /// The peer.
         node: NodeId,
-        /// The previous incarnation.
         from: Incarnation,
-        /// The new incarnation.
         to: Incarnation,
     },
-    /// A peer can use none of the versions of the protocol that this ring uses: one of the two stays
-    /// out.
+    /// A peer supports none of this ring's protocol versions, so the two cannot share a ring.
     Incompatible {
-        /// The peer.
         node: NodeId,
-        /// The versions that it can use, in its ring if it has one.
+        /// The versions the peer supports, restricted to its ring's if it has one.
         theirs: Versions,
-        /// The versions that this node can use in its ring.
+        /// The versions this node supports in its ring.
         ours: Versions,
     },
-    /// A frame names a ring number that is implausibly far ahead; it is ignored.
+    /// A frame with an implausibly high ring number was ignored.
     RingNumberRefused {
         /// The apparent sender of the frame.
         from: NodeId,
-        /// The number.
         ring_seq: u64,
     },
-    /// The daemon of this peer, which was left out because it is silent, has ended, as its host says, and
-    /// was not started again. What it has started may still be running.
+    /// The host of an evicted, silent peer reports that its daemon has exited and was not restarted.
+    /// Resources it started may still be running.
     Ended(NodeId),
     /// A datagram was rejected.
     Rejected {
-        /// The link's number.
         link: u8,
-        /// What was wrong with it.
         reject: Reject,
     },
 }
@@ -266,50 +235,43 @@ pub enum Effect {
 /// State of one peer, for tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The peer.
     pub node: NodeId,
-    /// Whether we hear it.
     pub liveness: Liveness,
-    /// Whether it reports that it hears us.
+    /// Whether the peer reports that it receives our traffic.
     pub hears_us: bool,
-    /// The versions of the protocol that it can use, if this ring uses none of them.
+    /// The peer's protocol versions, if this ring uses none of them.
     pub incompatible: Option<Versions>,
-    /// The silence after which it would be suspected now.
+    /// Current suspicion timeout.
     pub suspect_after: Duration,
-    /// How long `liveness` has been what it is.
+    /// Time since `liveness` last changed.
     pub since: Duration,
-    /// The links to it, in the order of preference.
+    /// Links to the peer, in order of preference.
     pub links: Vec<LinkStatus>,
 }
 
 /// State of one link to one peer, for tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkStatus {
-    /// Its number.
     pub link: u8,
-    /// Whether we hear the peer on it.
+    /// Whether we receive from the peer on this link.
     pub up: bool,
-    /// Whether it carries messages to the peer, and not just heartbeats.
+    /// Whether the link carries messages, not just heartbeats.
     pub used: bool,
-    /// The time for the way there and back, on average; `None` before the first measurement.
+    /// Average round-trip time; `None` before the first measurement.
     pub latency: Option<Duration>,
-    /// How much is lost, on average.
+    /// Average loss rate.
     pub lost_per_mille: u32,
-    /// The largest datagram that arrives, but no larger than [`Settings::datagram`]; `None` before
-    /// that is known.
+    /// Largest deliverable datagram, capped at [`Settings::datagram`]; `None` until known.
     pub datagram: Option<usize>,
 }
 
 /// State of the machine, for tools.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// The current phase.
     pub phase: Phase,
     /// The installed ring.
     pub ring: RingId,
-    /// Its members.
     pub members: Vec<NodeId>,
-    /// All peers.
     pub peers: Vec<PeerStatus>,
     /// Bytes waiting to be sent.
     pub backlog: usize,
@@ -317,12 +279,12 @@ pub struct Status {
     pub tokens: u64,
     /// Highest message number of the installed ring.
     pub high: u64,
-    /// The time that the token takes for one rotation while there is work; `None` before the first.
-    /// Only the representative can leave out how long the token rests between messages.
+    /// Token rotation time under load; `None` before the first rotation. Only the representative can exclude
+    /// the time the token is held between messages.
     pub rotation: Option<Duration>,
-    /// Tokens that were sent again since the start.
+    /// Tokens retransmitted since startup.
     pub resent_tokens: u64,
-    /// Messages that were sent again since the start, because a member had missed them.
+    /// Messages retransmitted since startup because a member missed them.
     pub resent_messages: u64,
 }
 
@@ -342,7 +304,7 @@ pub(crate) struct Unconfirmed {
 pub(crate) struct Timers {
     pub(crate) heartbeat: Option<Instant>,
     pub(crate) probe: Option<Instant>,
-    /// When to look for silent peers: no later than the first of them becomes a suspect.
+    /// When to check for silent peers; no later than the first would become a suspect.
     pub(crate) silence: Option<Instant>,
     pub(crate) token_loss: Option<Instant>,
     pub(crate) hold: Option<Instant>,
@@ -359,18 +321,18 @@ pub struct Totem {
     pub(crate) now: Instant,
     pub(crate) phase: Phase,
     pub(crate) keyring: Keyring,
-    /// A second key that is accepted while the members change from one to the other.
+    /// A second key, accepted during key rotation.
     spare: Option<Spare>,
     sealer: Sealer,
-    /// For the numbers of challenges.
+    /// Generates challenge nonces.
     rng: Rng,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     /// The installed ring; before the first one, a ring of the local node alone with number 0.
     pub(crate) ring: Ring,
-    /// The versions of the protocol that all members of this ring can use.
+    /// The protocol versions that all members of this ring support.
     versions: Versions,
     pub(crate) forming: Option<Forming>,
-    /// Members of rings that were agreed since the last installation.
+    /// Members of rings committed since the last installation.
     pub(crate) met: BTreeSet<NodeId>,
     pub(crate) gather: Gather,
     /// How many times the gather phase was entered.
@@ -382,41 +344,41 @@ pub struct Totem {
     pub(crate) assembler: Assembler,
     pub(crate) timers: Timers,
     pub(crate) unconfirmed: Option<Unconfirmed>,
-    /// The token, while it rests here.
+    /// The token, while this node holds it.
     pub(crate) held: Option<Token>,
-    /// It rests at least until then, whoever asks for it.
+    /// The token is held at least until this time, even if requested.
     pub(crate) held_until: Instant,
     pub(crate) idle_visits: u32,
-    /// Somebody has asked for the token since we passed it on.
+    /// A member has requested the token since we last forwarded it.
     pub(crate) wanted: bool,
     /// Since when `aru` has not advanced although messages are missing.
     pub(crate) stalled: Option<(u64, Instant)>,
-    /// So many visits of the token are missing until it is certain that the ring has not continued
-    /// without us during a pause. Until then we send no messages.
+    /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
+    /// messages are sent until then.
     pub(crate) doubt: u8,
-    /// When the token arrived last.
+    /// When the token last arrived.
     pub(crate) visited_at: Instant,
     /// Peers that should get an extra heartbeat soon.
     pub(crate) tell: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
-    /// Counts heartbeats, to measure one link after another.
+    /// Heartbeat counter for measuring links in round-robin order.
     pub(crate) measured: u64,
-    /// When the token was passed on, and how long it took to return.
+    /// When the token was last forwarded, and its rotation time.
     pub(crate) passed_at: Option<Instant>,
     pub(crate) rotation: Option<Duration>,
     pub(crate) resent_tokens: u64,
     pub(crate) resent_messages: u64,
-    /// Whose turn it is to get a heartbeat, of those that are not neighbours.
+    /// Round-robin position for heartbeats to non-neighbours.
     pub(crate) turn: usize,
-    /// A starting node does not wait for others longer than until then.
+    /// Deadline for a starting node's wait for others.
     start_latest: Instant,
-    /// Until then the ring is left in peace by nodes that could join it.
+    /// Merges with other nodes are deferred until this time.
     pub(crate) merge_after: Instant,
     /// See [`Input::ToleratePauses`].
     tolerates_pauses: bool,
     pub(crate) attachment: Vec<u8>,
     pub(crate) effects: Effects,
-    /// The datagrams of one frame, which come before them.
+    /// The datagrams of the frame being sealed, which precede all other effects.
     first: Effects,
 }
 
@@ -482,7 +444,6 @@ impl Totem {
         }
     }
 
-    /// Takes one input.
     pub fn handle(&mut self, now: Instant, input: Input) {
         let paused = self.advance(now);
         match input {
@@ -504,7 +465,7 @@ impl Totem {
         self.finish();
     }
 
-    /// To be called when the time of [`Totem::poll_timeout`] has come.
+    /// Call when the time returned by [`Totem::poll_timeout`] is reached.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
         if !matches!(self.phase, Phase::Idle | Phase::Left) {
@@ -547,7 +508,6 @@ impl Totem {
         self.outbox.len_bytes()
     }
 
-    /// The state for tools.
     pub fn status(&self) -> Status {
         Status {
             phase: self.phase,
@@ -583,8 +543,8 @@ impl Totem {
         self.beat(&everybody, false);
     }
 
-    /// More nodes may follow the one that was just met: where many start together, the first ones
-    /// wait for them rather than form one ring after another.
+    /// Extends the startup wait after a new node appears, so that nodes starting together form one ring
+    /// instead of a series of rings.
     pub(crate) fn await_more_nodes(&mut self) {
         let pause = self.merge_pause(self.peers.len() + 1) / 2;
         if let Some(start) = &mut self.timers.start {
@@ -593,7 +553,7 @@ impl Totem {
         }
     }
 
-    /// Advances the clock; true if the machine was not called for too long.
+    /// Advances the clock; returns true if the gap since the last call indicates a pause.
     fn advance(&mut self, now: Instant) -> bool {
         let gap = now.since(self.now);
         self.now = self.now.max(now);
@@ -617,8 +577,8 @@ impl Totem {
         true
     }
 
-    /// The others may have continued without us. If they have not, the token still rotates, and
-    /// there is no reason to disturb them; if they have, they answer our probes from another ring.
+    /// Checks whether the others continued without us. If not, the token still rotates and they need not be
+    /// disturbed. If so, they answer our probes from another ring.
     fn doubt_ring(&mut self) {
         self.doubt = DOUBTFUL_VISITS;
         let members: Vec<NodeId> =
@@ -629,8 +589,8 @@ impl Totem {
         self.ask_for_token();
     }
 
-    /// How long the token may take after a pause. While pauses are tolerated, the others still wait for
-    /// this node, which may not be reachable yet, as after a live migration.
+    /// Token timeout after a pause. While pauses are tolerated, the others still wait for this node, which
+    /// may not be reachable yet, e.g. after a live migration.
     pub(crate) fn doubt_time(&self) -> Duration {
         let rest = self.tolerated().saturating_sub(self.now.since(self.visited_at));
         rest.max(self.settings.timing.suspect + self.round())
@@ -676,7 +636,7 @@ impl Totem {
         self.forming = None;
     }
 
-    /// Notes the highest ring number, and requests a durable reserve in time.
+    /// Records the highest ring number and persists a new reservation before the old one runs out.
     pub(crate) fn note_ring_seq(&mut self, seq: u64) {
         self.ring_seq = self.ring_seq.max(seq);
         if self.ring_seq.saturating_add(PERSIST_AHEAD / 4) > self.persisted {

@@ -1,20 +1,19 @@
-//! Who watches whom.
+//! The failure detector's monitoring graph.
 //!
-//! Each member of a ring exchanges frequent heartbeats with its neighbours only: the two members
-//! before it and the two after it, by id. So a heartbeat interval costs every member four datagrams,
-//! however many members there are, and:
+//! Each ring member exchanges frequent heartbeats only with its neighbours: the two members before and the
+//! two after it, by id. Each member thus sends four datagrams per interval regardless of the ring size, and:
 //!
-//! - The graph is a function of the membership, so all members know it, and it changes with it.
-//! - Watching is mutual: a member is watched by those that it watches.
-//! - Any three members can be lost, and the rest of the graph is still connected.
-//! - Up to five members, everybody watches everybody.
+//! - The graph is a function of the membership, so all members know it.
+//! - Monitoring is symmetric.
+//! - The graph stays connected after the loss of any three members.
+//! - With up to five members, the graph is complete.
 
 use membership_base::NodeId;
 
-/// How far the neighbours of a member are from it, in both directions.
+/// Number of neighbours in each direction.
 const REACH: usize = 2;
 
-/// The most neighbours that a member has.
+/// Maximum number of neighbours.
 pub const NEIGHBOURS: usize = 2 * REACH;
 
 /// The neighbours of `node` in a ring of `members`, which are in ascending order; none if it is not
@@ -45,7 +44,7 @@ mod tests {
             .prop_map(|ids| ids.into_iter().map(NodeId).collect())
     }
 
-    /// The members that can be reached from the first one of `alive` over watching pairs.
+    /// Counts the members reachable in the monitoring graph from the first node of `alive`.
     fn reached(members: &[NodeId], alive: &BTreeSet<NodeId>) -> usize {
         let mut seen = BTreeSet::new();
         let mut next: Vec<NodeId> = alive.first().copied().into_iter().collect();

@@ -19,9 +19,9 @@ const LAST: u8 = 3;
 /// Kind and length; a first fragment also has the total length.
 const PIECE_HEADER: usize = 5;
 const FIRST_HEADER: usize = 9;
-/// The smallest remainder of a frame that is worth a fragment of a large message.
+/// Minimum free space in a frame worth filling with a fragment.
 const PIECE_WORTH: usize = 256;
-/// No more than this is allocated for a message whose bytes have yet to arrive.
+/// Maximum preallocation for a message that has not fully arrived.
 const ROOM_MAX: usize = 1 << 20;
 
 struct Pending {
@@ -42,7 +42,7 @@ impl Outbox {
         Outbox { queue: VecDeque::new(), bytes: 0, limit, arena: Arena::default() }
     }
 
-    /// Takes a message, or returns it if the queue is full. An empty queue takes any.
+    /// Queues a message, or returns it if the queue is full. An empty queue accepts any size.
     pub(crate) fn push(&mut self, bytes: Vec<u8>, safe: bool) -> Result<(), Vec<u8>> {
         let cost = bytes.len() + PIECE_HEADER;
         if !self.queue.is_empty() && self.bytes + cost > self.limit {
@@ -78,7 +78,7 @@ impl Outbox {
             } else if front.sent > 0 && left + PIECE_HEADER <= space {
                 put_piece(body, LAST, &front.bytes[front.sent..]);
             } else if body.is_empty() || space >= PIECE_WORTH {
-                // Small messages are not fragmented: they open the next frame instead.
+                // Small messages are not fragmented; they start the next frame instead.
                 if front.sent == 0 && left + PIECE_HEADER <= room && !body.is_empty() {
                     break;
                 }
@@ -110,7 +110,7 @@ fn put_piece(body: &mut BytesMut, kind: u8, bytes: &[u8]) {
     body.extend_from_slice(bytes);
 }
 
-/// As much of `front` as fits into `space` bytes, but never all of it.
+/// Writes as much of `front` as fits into `space` bytes, but never all of it.
 fn put_cut(body: &mut BytesMut, front: &mut Pending, space: usize) {
     let header = if front.sent == 0 { FIRST_HEADER } else { PIECE_HEADER };
     let rest = front.bytes.len() - front.sent;
@@ -150,8 +150,8 @@ impl Assembler {
         self.partial.clear();
     }
 
-    /// Takes a frame's body and puts complete messages into `out`. Invalid contents are skipped:
-    /// all members see the same body and skip the same.
+    /// Parses a frame body and appends complete messages to `out`. Invalid contents are skipped identically
+    /// on all members.
     pub(crate) fn take(&mut self, sender: NodeId, body: &[u8], out: &mut Vec<Delivered>) {
         let mut rest = body;
         while let Some((kind, len, mut tail)) = piece_header(rest) {

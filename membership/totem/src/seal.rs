@@ -1,20 +1,20 @@
-//! The envelope of every datagram: sender and receiver, sealed so that nobody outside the cluster
-//! can read, alter, redirect or replay it.
+//! The datagram envelope. Sealing prevents outsiders from reading, altering, redirecting or replaying
+//! datagrams.
 //!
-//! Layout: layout's number, mode, hash of the cluster's name, sender, incarnation, salt, counter, the
-//! versions of the protocol that the sender can use; then, sealed, the receiver, the link and the
-//! frame (AES-256-GCM-SIV with the header as associated data; or plain when encryption is switched
-//! off). Nodes of all releases have this layout in common, and so recognize those that they cannot
-//! form a ring with. Each sender seals with a key of its own, derived with
-//! HKDF-SHA256 from the cluster's key, the sender, its incarnation, a random salt and the upper half
-//! of the counter, so one sealing serves all receivers. The nonce is the counter. It repeats only
-//! if the machine itself is repeated (a virtual machine that is cloned, or resumed from a snapshot,
-//! with its memory); then this cipher gives away no more than which datagrams are the same.
+//! The header holds the layout version, mode, cluster name hash, sender, incarnation, salt, counter and the
+//! sender's protocol versions. The receiver, link and frame follow, encrypted with AES-256-GCM-SIV and the
+//! header as associated data, or in plain text if encryption is off. All releases share this layout, so they
+//! can recognize incompatible peers.
 //!
-//! Receiver and link are inside, so that an observer cannot tell which datagrams are tokens.
+//! Each sender has its own key, derived with HKDF-SHA256 from the cluster key, the sender, its incarnation, a
+//! random salt and the upper half of the counter, so one ciphertext serves all receivers. The counter is the
+//! nonce. It repeats only if a virtual machine is cloned or restored from a memory snapshot, and even then
+//! the cipher reveals only which datagrams are identical.
 //!
-//! A receiver accepts each counter once (sliding window). It accepts nothing from an unknown
-//! incarnation before that has answered a challenge, which recorded datagrams cannot do.
+//! Receiver and link are encrypted so that an observer cannot identify tokens.
+//!
+//! A receiver accepts each counter once (sliding window). It accepts nothing from an unknown incarnation
+//! until that has answered a challenge, which replayed datagrams cannot do.
 
 use aes_gcm_siv::aead::{AeadInOut, KeyInit};
 use aes_gcm_siv::{Aes256GcmSiv, Key, Nonce, Tag};
@@ -24,43 +24,43 @@ use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
 use crate::arena::Arena;
 
-/// The layout's number. To nodes with another one a datagram is noise, so it stays what it is.
+/// Layout version. Must not change, because nodes cannot parse other layouts at all.
 const LAYOUT: u8 = 3;
 const HEADER: usize = 36;
 /// Receiver and link.
 const ADDRESS: usize = 5;
 const TAG: usize = 16;
-/// The most bytes that sealing adds to a frame.
+/// Maximum bytes that sealing adds to a frame.
 pub(crate) const OVERHEAD: usize = HEADER + ADDRESS + TAG;
-/// Used as a receiver: every node. No node has this number.
+/// Broadcast receiver address; never a real node id.
 pub(crate) const ALL: NodeId = NodeId(0);
 const WINDOW_WORDS: u64 = 64;
 
 /// Why a datagram was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reject {
-    /// Too short, or with another layout.
+    /// Too short, or an unknown layout.
     #[error("not a datagram of this protocol")]
     Malformed,
-    /// Encrypted while we expect plain, or the other way round.
+    /// The encryption mode differs from ours.
     #[error("encryption is switched on at one side only")]
     Mode,
-    /// Another cluster's name.
+    /// The cluster name differs.
     #[error("from another cluster")]
     Cluster,
     /// A node that is not in the node list, or our own id.
     #[error("from a node that is not in our node list, or has our own id")]
     Sender,
-    /// Decryption failed: another key, or altered bytes.
+    /// Decryption failed: wrong key or altered bytes.
     #[error("the key does not fit")]
     Key,
-    /// Seen before, or too old to tell.
+    /// A duplicate, or too old for the replay window.
     #[error("repeated")]
     Replay,
-    /// Meant for another node or link: somebody on the path redirects datagrams.
+    /// Addressed to another node or link; datagrams are being redirected in transit.
     #[error("meant for another node or link; somebody redirects datagrams")]
     Misdirected,
-    /// From an incarnation of its sender that does not answer.
+    /// From an incarnation that has not answered the challenge.
     #[error(
         "from an incarnation of its sender that does not answer; somebody repeats old datagrams, \
          or two nodes have the same id"
@@ -76,7 +76,7 @@ pub(crate) struct Header {
     pub(crate) incarnation: Incarnation,
     salt: u64,
     counter: u64,
-    /// The versions of the protocol that the sender can use in its ring.
+    /// The protocol versions the sender supports in its ring.
     pub(crate) versions: Versions,
 }
 
@@ -183,12 +183,11 @@ impl Sealer {
         Sealer { header, key, arena: Arena::default() }
     }
 
-    /// Seals with another key from now on.
     pub(crate) fn replace_key(&mut self, keyring: &Keyring) {
         self.key = keyring.derive(&self.header);
     }
 
-    /// Announces other versions from now on.
+    /// Sets the versions advertised in the header.
     pub(crate) fn announce(&mut self, versions: Versions) {
         self.header.versions = versions;
     }
@@ -232,7 +231,7 @@ impl Sealer {
     }
 }
 
-/// Which counters of one sender were seen: about the last `WINDOW_WORDS * 64`.
+/// Replay window: which of a sender's last `WINDOW_WORDS * 64` or so counters were seen.
 struct Window {
     top: u64,
     words: [u64; WINDOW_WORDS as usize],
@@ -259,7 +258,7 @@ impl Window {
         self.words[word] & bit == 0
     }
 
-    /// Returns whether it is the highest so far.
+    /// Marks a counter as seen and returns whether it is the highest so far.
     fn mark(&mut self, counter: u64) -> bool {
         let highest = counter > self.top;
         if highest {
@@ -276,7 +275,7 @@ impl Window {
     }
 }
 
-/// Opens one peer's frames, if they come from the incarnation that has proven to be alive.
+/// Opens the frames of one peer's verified incarnation.
 pub(crate) struct Opener {
     incarnation: Incarnation,
     salt: u64,
@@ -286,7 +285,7 @@ pub(crate) struct Opener {
 }
 
 impl Opener {
-    /// Accepts the incarnation that has just answered a challenge with a datagram with this header.
+    /// Trusts the incarnation in `h`, the header of a valid challenge answer.
     pub(crate) fn new(h: &Header) -> Opener {
         let (incarnation, salt, epoch) = (h.incarnation, h.salt, epoch(h.counter));
         let mut window = Window::new();
@@ -294,7 +293,7 @@ impl Opener {
         Opener { incarnation, salt, epoch, key: None, window }
     }
 
-    /// The sender seals with another key from now on, and continues to count.
+    /// Drops the cached key after the sender switched keys; its counter continues.
     pub(crate) fn forget_key(&mut self) {
         self.key = None;
     }
@@ -307,14 +306,14 @@ impl Opener {
 /// An opened datagram.
 pub(crate) struct Opened {
     pub(crate) frame: Bytes,
-    /// It comes from the incarnation that has proven to be alive and was not seen before. If not,
-    /// it was sealed at some time by somebody with the key.
+    /// The datagram is from the verified incarnation and is not a duplicate. Otherwise it is only known to
+    /// have been sealed with the key at some time.
     pub(crate) proven: bool,
-    /// It is proven, and no later one of its sender has arrived before.
+    /// The datagram is proven and is the newest from its sender.
     pub(crate) latest: bool,
 }
 
-/// Opens `bytes`, whose header is `h` and which came to `me` on `link`.
+/// Opens `bytes` with header `h`, received by `me` on `link`.
 pub(crate) fn open(
     keyring: &Keyring,
     slot: &mut Option<Opener>,
@@ -341,7 +340,7 @@ pub(crate) fn open(
     Ok(Opened { frame, proven: true, latest })
 }
 
-/// The same with a key that is not the usual one, and is not remembered.
+/// Like `open`, but with another key, which is not cached.
 pub(crate) fn open_with_other(
     keyring: &Keyring,
     slot: &mut Option<Opener>,
@@ -359,7 +358,7 @@ pub(crate) fn open_with_other(
     Ok(Opened { frame, proven, latest })
 }
 
-/// Decrypts what follows the header, where it is, and removes the tag.
+/// Decrypts the data after the header in place and removes the tag.
 fn decrypt(
     key: Option<&Aes256GcmSiv>,
     h: &Header,
@@ -376,7 +375,7 @@ fn decrypt(
     Ok(bytes)
 }
 
-/// Leaves only the frame, if receiver and link are ours.
+/// Checks the receiver and link, and strips them to leave the frame.
 fn unwrap(mut bytes: BytesMut, me: NodeId, link: u8) -> Result<Bytes, Reject> {
     let address = bytes.get(HEADER..HEADER + ADDRESS).ok_or(Reject::Frame)?;
     let to = NodeId(word32(&address[..4]));
@@ -391,7 +390,7 @@ fn unwrap(mut bytes: BytesMut, me: NodeId, link: u8) -> Result<Bytes, Reject> {
 mod tests {
     use super::*;
 
-    /// The same without giving away the datagram.
+    /// Opens a copy of the datagram.
     fn open(
         keys: &Keyring,
         slot: &mut Option<Opener>,

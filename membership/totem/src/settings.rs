@@ -5,64 +5,61 @@ use std::time::Duration;
 
 use membership_base::{Incarnation, NodeId, PROTOCOL, Versions};
 
-/// Clusters of more nodes are watched less closely.
+/// Larger clusters use more relaxed failure detection.
 pub(crate) const MANY: u32 = 32;
 
 /// A configured node and the links on which it has an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLinks {
-    /// The node's id.
     pub node: NodeId,
     /// Link numbers 0 to 7, ascending.
     pub links: Vec<u8>,
 }
 
-/// How the links to a node share the work, while more than one works.
+/// How traffic is distributed when several links to a node work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LinkMode {
-    /// The one with the highest priority carries everything.
+    /// The highest-priority link carries all traffic.
     #[default]
     Passive,
-    /// Each carries everything.
+    /// Every link carries all traffic.
     Active,
-    /// They take turns.
+    /// The links alternate.
     RoundRobin,
 }
 
-/// All time limits. [`Timing::default`] is meant for a LAN.
+/// All timeouts and intervals. [`Timing::default`] is tuned for a LAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Interval of heartbeats.
+    /// Heartbeat interval.
     pub heartbeat: Duration,
-    /// Shortest silence after which a peer is suspected.
+    /// Minimum silence before a peer is suspected.
     pub suspect: Duration,
-    /// Longest silence that adaptation may allow before a peer is suspected.
+    /// Upper limit for the adaptive suspicion timeout.
     pub suspect_max: Duration,
-    /// A suspected peer that stays silent for this long is given up. It has more time in a cluster of more than
-    /// 32 nodes.
+    /// A suspect that stays silent this long is declared lost. Extended in clusters of more than 32 nodes.
     pub confirm: Duration,
-    /// The silence after which a peer is given up at the earliest while pauses are tolerated; see
+    /// Minimum silence before a peer is declared lost while pauses are tolerated; see
     /// [`Input::ToleratePauses`](crate::Input::ToleratePauses).
     pub tolerated: Duration,
     /// Interval of probes to a suspected peer.
     pub probe: Duration,
-    /// Without a token for this long, a new ring is formed.
+    /// Token loss timeout, after which a new ring is formed.
     pub token: Duration,
-    /// First interval after which a token is sent again; it doubles, up to sixteen times that. In a ring of
-    /// sixteen or more, the first wait is multiplied by an eighth of their number.
+    /// Initial token retransmission interval; doubles up to sixteen times this value. With sixteen or more
+    /// members, it is multiplied by an eighth of the member count.
     pub token_retransmit: Duration,
     /// How long the representative holds the token of an idle ring.
     pub hold: Duration,
     /// Interval of join messages in the gather phase.
     pub join: Duration,
-    /// Members that do not agree within this time are left out.
+    /// Members that do not agree within this time are excluded.
     pub consensus: Duration,
-    /// Longest time for the commit token's two rounds, and for one round in recovery.
+    /// Timeout for the commit token's two rounds, and for one round in recovery.
     pub commit: Duration,
     /// How long a starting node waits for all configured nodes before it continues with fewer.
     pub start: Duration,
-    /// If the machine is called later than its timers by this much, it was paused and distrusts its
-    /// own view.
+    /// If a timer fires this late, the node assumes that it was paused and distrusts its view.
     pub pause: Duration,
 }
 
@@ -89,8 +86,8 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// The defaults for a cluster of `count` nodes. Beyond 32, a suspect is given more time anyway, so
-    /// heartbeats are rarer: a cluster of 64 sends no more of them than one of 32.
+    /// Defaults for a cluster of `count` nodes. Beyond 32 nodes suspects get more time anyway, so the
+    /// heartbeat interval grows: a cluster of 64 sends no more heartbeats than one of 32.
     pub fn for_nodes(count: usize) -> Timing {
         let usual = Timing::default();
         let count = u32::try_from(count).unwrap_or(u32::MAX).clamp(MANY, 2 * MANY);
@@ -99,7 +96,7 @@ impl Timing {
     }
 }
 
-/// Everything the machine is given when it is created.
+/// Construction parameters of the state machine.
 #[derive(Clone)]
 pub struct Settings {
     /// The local node.
@@ -114,18 +111,16 @@ pub struct Settings {
     pub incarnation: Incarnation,
     /// Random at every start.
     pub salt: u64,
-    /// The versions of the protocol between nodes that this one can use.
+    /// Cluster protocol versions this node supports.
     pub versions: Versions,
     /// The last stored value of `Effect::Persist`, 0 at the very first start.
     pub ring_seq: u64,
-    /// How links share the work.
     pub link_mode: LinkMode,
-    /// Priority by link number, 1 where none is given. Of equal ones the lowest number is preferred.
+    /// Priority by link number, default 1. Ties go to the lowest link number.
     pub link_priority: BTreeMap<u8, u8>,
-    /// Time limits.
     pub timing: Timing,
-    /// Maximum number of data frames in flight in one rotation of the token. Each member may always send
-    /// its share of them, so there are more for a moment when others begin to send.
+    /// Maximum data frames in flight per token rotation. Each member may always send its share, so the limit
+    /// is briefly exceeded when others start sending.
     pub window: u32,
     /// Maximum number of data frames that a member sends per visit of the token.
     pub visit: u32,
@@ -135,12 +130,12 @@ pub struct Settings {
     pub datagram: usize,
     /// Largest message, in bytes.
     pub message_max: usize,
-    /// Bytes of messages that may wait before `Input::Submit` is refused.
+    /// Backlog in bytes above which `Input::Submit` is rejected.
     pub backlog: usize,
 }
 
 impl Settings {
-    /// Settings with defaults for everything that has one.
+    /// Creates settings with default values.
     pub fn new(me: NodeId, nodes: Vec<NodeLinks>) -> Settings {
         Settings {
             me,

@@ -1,7 +1,7 @@
-//! One ring's messages: those received, delivered, and known to be at all members.
+//! One ring's message store: received, delivered and safe messages.
 //!
-//! A running digest covers all messages received without a gap. Members compare it, so that a
-//! difference in their orders is detected immediately, whatever its cause.
+//! A running digest covers all contiguously received messages. Members compare it, so any divergence in their
+//! orders is detected immediately.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,22 +17,22 @@ pub(crate) const SPAN_MAX: u64 = 1 << 16;
 /// The result of storing a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Inserted {
-    /// It was missing.
+    /// The message was stored.
     New,
-    /// It was already here, is no longer needed, or is implausibly far ahead.
+    /// The message is a duplicate, obsolete, or implausibly far ahead.
     Ignored,
-    /// Another message has its number.
+    /// A different message has the same sequence number.
     Conflict,
 }
 
 /// A ring that is installed or being formed.
 pub(crate) struct Ring {
     pub(crate) id: RingId,
-    /// Ascending; the token goes round in this order.
+    /// Ascending, which is also the token order.
     pub(crate) members: Vec<NodeId>,
     /// Each member's gather generation that led to this ring; joins up to it are stale.
     pub(crate) generations: BTreeMap<NodeId, u64>,
-    /// The version of the protocol that its members use; known from recovery on, before the first message.
+    /// The ring's protocol version; set in recovery, before the first message.
     pub(crate) version: u8,
     messages: VecDeque<Option<Data>>,
     /// The sequence number of `messages[0]`.
@@ -46,7 +46,7 @@ pub(crate) struct Ring {
     /// The highest message received.
     pub(crate) high: u64,
     pub(crate) delivered: u64,
-    /// All messages up to this one are at every member.
+    /// Every member has all messages up to this one.
     pub(crate) safe: u64,
     /// The token has come back since the ring was installed, so all members have installed it.
     pub(crate) complete: bool,
@@ -114,13 +114,12 @@ impl Ring {
         self.members[(at + self.members.len() - 1) % self.members.len()]
     }
 
-    /// Our messages differ from the other members': nobody shares this ring with us any more. No
-    /// ring has such a number, see `RING_STEP`.
+    /// Detaches from the ring after our messages diverged, by switching to a ring number that no real ring
+    /// has; see `RING_STEP`.
     pub(crate) fn disown(&mut self, me: NodeId) {
         self.id = RingId { seq: self.id.seq + 1, rep: me };
     }
 
-    /// Keeps a message.
     pub(crate) fn insert(&mut self, data: Data) -> Inserted {
         let Some(offset) = data.seq.checked_sub(self.base) else { return Inserted::Ignored };
         if offset >= SPAN_MAX {

@@ -9,15 +9,15 @@
 use bytes::{Buf, BufMut, Bytes};
 use membership_base::{Incarnation, NodeId, Versions};
 
-/// Most nodes that a frame may name.
+/// Maximum number of nodes in a frame.
 pub(crate) const NODES_MAX: usize = 256;
-/// Most retransmission requests that a token may carry.
+/// Maximum retransmission requests per token.
 pub(crate) const REQUESTS_MAX: usize = 64;
-/// Longest attachment to a view, in bytes.
+/// Maximum view attachment size in bytes.
 pub(crate) const ATTACHMENT_MAX: usize = 72;
-/// The highest value of a counter: nothing that is added to it here can overflow.
+/// Upper bound for counters, chosen so that arithmetic on them cannot overflow.
 const COUNT_MAX: u64 = 1 << 62;
-/// The kind of data frames.
+/// Kind byte of data frames.
 const DATA: u8 = 5;
 /// Bytes of a data frame before its body.
 pub(crate) const DATA_HEADER: usize = 1 + 12 + 8 + 4 + 1;
@@ -28,9 +28,9 @@ pub(crate) const PING_HEADER: usize = 1 + 8;
 /// sequence number twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RingId {
-    /// Grows with every ring on every member.
+    /// Increases with every ring on every member.
     pub seq: u64,
-    /// The member with the lowest id, which made the ring.
+    /// The representative: the member with the lowest id, which formed the ring.
     pub rep: NodeId,
 }
 
@@ -48,17 +48,17 @@ pub enum Phase {
     Recovery,
     /// The ring carries messages.
     Operational,
-    /// Left on request; nothing is sent any more.
+    /// The node has left the ring and sends nothing further.
     Left,
 }
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The bytes end before the frame does.
+    /// The frame is truncated.
     #[error("the frame is cut short")]
     Short,
-    /// A byte for a kind has a value unknown to this version.
+    /// A kind byte is unknown to this version.
     #[error("unknown kind {0}")]
     Kind(u8),
     /// A list is longer than allowed.
@@ -72,12 +72,12 @@ pub enum WireError {
     Trailing(usize),
 }
 
-/// A peer that the sender of a frame hears.
+/// A peer that the frame's sender receives from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// Bit *n*: heard on link *n*.
+    /// Bit *n* is set if the peer is received on link *n*.
     pub(crate) links: u8,
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct Join {
     pub(crate) failed: Vec<(NodeId, Incarnation)>,
 }
 
-/// What a member had received of its old ring when it entered the commit phase.
+/// A member's old ring state on entering the commit phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OldRing {
     pub(crate) ring: RingId,
@@ -117,7 +117,7 @@ pub(crate) struct OldRing {
     pub(crate) aru: u64,
     /// The highest message received.
     pub(crate) high: u64,
-    /// All messages up to here are known to be at all members.
+    /// Every member is known to have all messages up to here.
     pub(crate) safe: u64,
     /// The running digest of the messages up to `aru`.
     pub(crate) digest: u64,
@@ -129,9 +129,9 @@ pub(crate) struct CommitMember {
     pub(crate) incarnation: Incarnation,
     pub(crate) generation: u64,
     pub(crate) old: Option<OldRing>,
-    /// The versions of the protocol that it can use.
+    /// The member's supported protocol versions.
     pub(crate) versions: Versions,
-    /// What the layer above this member wants all members of the new view to know.
+    /// Upper-layer data for all members of the new view.
     pub(crate) attachment: Vec<u8>,
 }
 
@@ -146,7 +146,7 @@ pub(crate) struct Commit {
 pub(crate) struct Token {
     pub(crate) ring: RingId,
     pub(crate) token_seq: u64,
-    /// The highest message sequence number given out.
+    /// The highest message sequence number assigned.
     pub(crate) seq: u64,
     pub(crate) aru: u64,
     /// A sequence number and the running digest of all messages up to it, as seen by the member
@@ -156,12 +156,11 @@ pub(crate) struct Token {
     pub(crate) aru_setter: NodeId,
     /// Data frames sent during the last rotation.
     pub(crate) sent: u32,
-    /// In recovery: all messages up to this one must be at every member before the ring may be
-    /// installed.
+    /// In recovery: every member must have all messages up to this one before the ring is installed.
     pub(crate) install_seq: u64,
-    /// In recovery: members that still have something to send again.
+    /// In recovery: members that still have messages to retransmit.
     pub(crate) pending: Vec<NodeId>,
-    /// Requested messages, and by whom.
+    /// Retransmission requests: sequence number and requester.
     pub(crate) requests: Vec<(u64, NodeId)>,
 }
 
@@ -191,16 +190,16 @@ pub(crate) enum Frame {
     TokenAck(RingId, u64),
     /// Members that the sender has begun to suspect: the others should probe them as well.
     Suspects(Vec<NodeId>),
-    /// The number is to be returned at once on the same link. The padding makes the datagram as long
-    /// as the ones that are to be tested.
+    /// Requests an immediate `Pong` with this number on the same link. The padding sets the datagram size
+    /// under test.
     Ping(u64, Vec<u8>),
-    /// The number of a ping.
+    /// Reply to a ping.
     Pong(u64),
     /// The sender leaves permanently.
     Leave,
     /// The addressed node should prove that it is alive by returning the number.
     Challenge(u64),
-    /// The number of a challenge.
+    /// Reply to a challenge.
     Answer(u64),
 }
 
@@ -243,7 +242,7 @@ impl<'a> Reader<'a> {
         Ok(u64::from_le_bytes(raw))
     }
 
-    /// A number that only grows and starts low.
+    /// Reads a monotonic counter that starts near zero.
     fn count(&mut self) -> Result<u64, WireError> {
         let value = self.u64()?;
         if value <= COUNT_MAX { Ok(value) } else { Err(WireError::Large(value)) }
@@ -415,7 +414,7 @@ impl Frame {
         w.0
     }
 
-    /// The highest ring number in it.
+    /// The highest ring number in the frame.
     pub(crate) fn ring_seq(&self) -> Option<u64> {
         match self {
             Frame::Heartbeat(h) => Some(h.ring.seq),
@@ -450,7 +449,7 @@ impl Frame {
         Ok(frame)
     }
 
-    /// The same, but the body of a message keeps the memory.
+    /// Decodes a frame without copying a data frame's body.
     pub(crate) fn take(mut bytes: Bytes) -> Result<Frame, WireError> {
         match bytes.first_chunk::<DATA_HEADER>().copied() {
             Some([DATA, head @ ..]) => {
@@ -463,7 +462,7 @@ impl Frame {
 }
 
 impl Data {
-    /// What comes before the body.
+    /// The encoded header.
     pub(crate) fn head(&self) -> [u8; DATA_HEADER] {
         let mut head = [0; DATA_HEADER];
         let mut rest = &mut head[..];
@@ -476,7 +475,7 @@ impl Data {
         head
     }
 
-    /// Reads what is between the kind and the body.
+    /// Decodes the header fields after the kind byte.
     fn decode_from(mut r: Reader<'_>, body: Bytes) -> Result<Data, WireError> {
         let (ring, seq, origin, flags) = (r.ring()?, r.count()?, r.node()?, r.u8()?);
         if flags > 3 {
@@ -634,7 +633,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4000))]
 
-        /// Any bytes are either rejected or mean exactly one frame.
+        /// Any input is either rejected or round-trips exactly.
         #[test]
         fn what_is_read_is_written_the_same(
             kind in 0u8..15,

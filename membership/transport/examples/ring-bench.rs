@@ -66,7 +66,7 @@ fn in_one(count: u32, size: usize, seconds: u64) -> Result<(), Failure> {
     let mut others = Vec::new();
     for (other, theirs) in ends {
         others.push(other);
-        // The others only listen, until their ring ends.
+        // The other members only drain events until their ring stops.
         std::thread::spawn(move || while theirs.recv().is_ok_and(|e| e != Event::Stopped) {});
     }
     run(&transport, &events, count as usize, size, seconds);

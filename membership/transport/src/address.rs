@@ -18,7 +18,6 @@ pub enum AddressError {
          this host's addresses; add the node, or set its `name` to \"{hostname}\""
     )]
     NotFound {
-        /// The host's name.
         hostname: String,
     },
     /// This host has addresses of more than one node.
@@ -27,7 +26,6 @@ pub enum AddressError {
     /// An address of the local node cannot be resolved.
     #[error("ring{link}_addr \"{address}\" of the local node has no address: {problem}")]
     Unresolved {
-        /// The link.
         link: u8,
         /// The address in the configuration.
         address: String,
@@ -92,7 +90,7 @@ fn resolve_all(address: &str) -> Vec<IpAddr> {
     }
 }
 
-/// The address of a name, in the family that `ip_version` prefers (IPv6 first, if not given).
+/// Resolves a name to the address family that `ip_version` prefers (IPv6 by default).
 pub(crate) fn resolve(
     address: &str,
     port: u16,
@@ -111,7 +109,7 @@ pub(crate) fn resolve(
     chosen.copied().ok_or_else(|| "no address of the configured IP version".to_owned())
 }
 
-/// Where to send to: by node and link.
+/// Peer addresses by node and link.
 pub(crate) type Places = BTreeMap<(NodeId, u8), SocketAddr>;
 
 /// An address that could not be resolved yet.
@@ -131,8 +129,7 @@ impl Unresolved {
     }
 }
 
-/// Adds to the places of a new configuration those of the old one whose names cannot be resolved
-/// now, but have not changed.
+/// Keeps the old configuration's addresses for unchanged names that cannot be resolved now.
 pub(crate) fn keep_known(
     places: &mut Places,
     unresolved: &[Unresolved],
@@ -183,8 +180,8 @@ pub(crate) fn resolve_nodes(
     Ok((places, later))
 }
 
-/// Links on which the local node has a loopback address, unlike others. Debian gives such an address
-/// to a host's own name.
+/// Links on which the local node has a loopback address while other nodes do not. Debian maps the host's own
+/// name to such an address.
 fn cut_off(places: &Places, me: NodeId) -> Vec<(u8, IpAddr)> {
     let is_remote =
         |link| places.iter().any(|((_, other), place)| *other == link && !place.ip().is_loopback());

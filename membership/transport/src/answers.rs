@@ -1,8 +1,7 @@
-//! What other hosts answer to datagrams on a port where nobody listens (ICMP "port unreachable": RFC 792,
-//! and RFC 4443 for IPv6).
+//! Receives ICMP "port unreachable" replies (RFC 792; RFC 4443 for IPv6).
 //!
-//! The sockets of the links could report that as well, but as an error of whatever call comes next. Raw
-//! sockets receive a copy and leave them alone. They need the privilege `CAP_NET_RAW`.
+//! The link sockets could report these too, but only as an error on the next unrelated call. Raw sockets
+//! receive a copy without affecting them. They require `CAP_NET_RAW`.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -10,17 +9,17 @@ use std::os::fd::{AsRawFd, RawFd};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
-/// Answers read at once.
+/// Maximum replies read per call.
 const READS: usize = 32;
-/// An answer repeats the beginning of the datagram.
+/// A reply quotes the start of the original datagram.
 const ANSWER_MAX: usize = 576;
 
 /// ICMP's and ICMPv6's "destination unreachable", and the code for "port unreachable" of each.
 const UNREACHABLE_V4: (u8, u8) = (3, 3);
 const UNREACHABLE_V6: (u8, u8) = (1, 4);
-/// The socket option that says which types to drop; it has the same number for both.
+/// The ICMP type filter socket option; the same number for IPv4 and IPv6.
 const FILTER: libc::c_int = 1;
-/// The protocol's number in IP headers.
+/// UDP's IP protocol number.
 const UDP: u8 = 17;
 
 /// The raw sockets. The standard library has no type for them, but `UdpSocket` makes the same calls.
@@ -29,7 +28,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    /// For both versions of IP, as far as the system allows it.
+    /// Opens the IPv4 and IPv6 sockets, where permitted.
     pub(crate) fn open() -> Answers {
         let mut sockets = Vec::new();
         let families =
@@ -51,7 +50,7 @@ impl Answers {
         self.sockets.iter().map(AsRawFd::as_raw_fd)
     }
 
-    /// Passes on the addresses of datagrams for which nobody listens: the sender's and the receiver's.
+    /// Calls `each` with the source and destination of every datagram that hit a closed port.
     pub(crate) fn read(&self, mut each: impl FnMut(SocketAddr, SocketAddr)) {
         let mut buffer = [0; ANSWER_MAX];
         for socket in &self.sockets {
@@ -62,7 +61,7 @@ impl Answers {
                     SocketAddr::V4(_) => datagram_v4(answer),
                     SocketAddr::V6(_) => datagram_v6(answer),
                 };
-                // Routers and firewalls on the way know nothing about the daemon.
+                // Ignore replies from routers and firewalls, which say nothing about the daemon.
                 if let Some((from, to)) = datagram.filter(|(_, to)| to.ip() == host.ip()) {
                     each(from, to);
                 }
@@ -78,7 +77,7 @@ fn open(domain: Domain, protocol: Protocol) -> io::Result<UdpSocket> {
         Domain::IPV4 => (libc::SOL_RAW, UNREACHABLE_V4),
         _ => (libc::IPPROTO_ICMPV6, UNREACHABLE_V6),
     };
-    // One bit for each type; the system takes the first word only for IPv4.
+    // One bit per ICMP type; for IPv4 the kernel uses only the first word.
     let mut dropped = [u32::MAX; 8];
     dropped[0] &= !(1 << wanted);
     let size = if domain == Domain::IPV4 { 4 } else { 32 };
@@ -89,7 +88,7 @@ fn open(domain: Domain, protocol: Protocol) -> io::Result<UdpSocket> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(socket.into()) }
 }
 
-/// The IP header's length, and the header, of a packet of version 4.
+/// Splits an IPv4 packet into header and payload.
 fn header_v4(packet: &[u8]) -> Option<(&[u8], &[u8])> {
     let length = usize::from(packet.first()? & 15) * 4;
     (length >= 20).then(|| packet.split_at_checked(length)).flatten()
@@ -104,7 +103,7 @@ fn datagram_v4(packet: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
     Some(((address(12)?, ports.0).into(), (address(16)?, ports.1).into()))
 }
 
-/// The system removes the first header of version 6.
+/// The kernel strips the outer IPv6 header.
 fn datagram_v6(answer: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
     let (header, datagram) = unreachable(answer, UNREACHABLE_V6)?.split_at_checked(40)?;
     let address =
@@ -113,7 +112,7 @@ fn datagram_v6(answer: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
     Some(((address(8)?, ports.0).into(), (address(24)?, ports.1).into()))
 }
 
-/// What an answer of this type and code is about.
+/// The original datagram quoted in a reply of this type and code.
 fn unreachable(answer: &[u8], (kind, code): (u8, u8)) -> Option<&[u8]> {
     answer.get(8..).filter(|_| answer.starts_with(&[kind, code]))
 }

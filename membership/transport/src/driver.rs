@@ -1,5 +1,5 @@
-//! The ring thread's loop: passes datagrams, requests and timers to the machines and carries out
-//! their effects.
+//! The ring thread's loop: feeds datagrams, requests and timers to the state machines and executes their
+//! effects.
 
 mod effects;
 mod reload;
@@ -36,16 +36,16 @@ use crate::shared::{
 use crate::socket::{LinkSocket, Train};
 use crate::state::{self, Saved};
 
-/// Reads from one socket before timers and requests get their turn.
+/// Reads per socket before timers and requests are serviced.
 const READS: usize = 4;
-/// Batches discarded after a pause: as much as the largest receive buffer can hold.
+/// Batches discarded after a pause; enough to drain the largest receive buffer.
 const DISCARD_READS: usize = 1000;
-/// The longest wait, so that the thread shows that it is alive ([`crate::Transport::is_alive`]).
+/// Maximum poll timeout, so that the thread keeps signalling liveness ([`crate::Transport::is_alive`]).
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// How often an overdue pulse is checked again.
 const PULSE_CHECK: Duration = Duration::from_millis(50);
 const RESOLVE_AGAIN: Duration = Duration::from_secs(5);
-/// The pause before members with another configuration are offered the one in force again.
+/// Delay before the effective configuration is proposed again to members that differ.
 const ALIGN_AGAIN: Duration = Duration::from_secs(30);
 /// How long a leaving node tries to send accepted messages, and then lingers so that the others can
 /// request them again.
@@ -57,7 +57,7 @@ use reload::{Candidate, Read};
 pub use settings::rules;
 use settings::settings;
 
-/// The last byte of every message tells which layer it is for.
+/// The last byte of every message identifies the destination layer.
 const FOR_USER: u8 = 0;
 const FOR_QUORUM: u8 = 1;
 const FOR_CONFIGURATION: u8 = 2;
@@ -70,21 +70,21 @@ pub(crate) enum Mail {
     Group(Vec<u8>),
     Control(Control),
     Status(Box<dyn FnOnce(Status) + Send>),
-    /// An address was found in the end.
+    /// A previously unresolved address was resolved.
     Resolved(Unresolved, SocketAddr),
     Reload(Reload, Answer),
     /// The configuration that a tool wants to load has been read.
     Read(Box<Result<(Read, Reload), String>>, Answer),
     /// The local file has been read to propose it to members with another configuration.
     Align(Result<Proposal, String>),
-    /// A proposal has been checked.
+    /// A proposal has been validated.
     Checked(u64, Box<Result<Candidate, String>>),
     Leave,
     Kill,
 }
 
 impl Mail {
-    /// Bytes that it adds to the backlog.
+    /// The bytes this request adds to the backlog.
     pub(crate) fn cost(&self) -> usize {
         match self {
             Mail::Submit(bytes, _) | Mail::Group(bytes) => bytes.len() + 8,
@@ -93,7 +93,7 @@ impl Mail {
     }
 }
 
-/// What the thread shares with the handles.
+/// State shared between the thread and the handles.
 pub(crate) struct Wiring {
     pub(crate) shared: Arc<Shared>,
     pub(crate) mail: Arc<Mailbox<Mail>>,
@@ -127,50 +127,50 @@ pub(crate) struct Driver {
     leaving: Option<Instant>,
     /// For each socket, whether data has arrived.
     readable: Vec<bool>,
-    /// What hosts say about ports where nobody listens, and whether there is something new.
+    /// Sockets for "port unreachable" replies, and whether they are readable.
     answers: Answers,
     answered: bool,
     rejected: (u64, Option<Instant>),
     /// The vote counter has a new attachment for the next view.
     attach: bool,
-    /// What the machine was told last about pauses.
+    /// Last pause-tolerance setting passed to Totem.
     tolerates_pauses: bool,
     silence_limit: Option<SilenceLimit>,
-    /// The data waiting in the sockets is outdated.
+    /// The data queued in the sockets is stale.
     discarding: bool,
     done: bool,
     config_file: Option<PathBuf>,
-    /// The key in use, unless it was not read from a file.
+    /// The current key, if it was read from a file.
     key: Option<Key>,
     key_changes: VecDeque<KeyChange>,
-    /// New files are being put in place, or removed.
+    /// New files are being installed or removed.
     replacing: Arc<AtomicBool>,
-    /// A file is being read for a local tool; one is being checked for the agreement.
+    /// Whether a file is being read for a local tool, and whether one is being checked for the agreement.
     reading: bool,
     checking: bool,
     agreement: Agreement,
-    /// The local tool that has proposed a configuration.
+    /// Reply callback of the local tool that proposed a configuration.
     asker: Option<Answer>,
-    /// The configuration that this node has said it is ready for.
+    /// The configuration this node has declared itself ready to adopt.
     candidate: Option<Candidate>,
-    /// What the last agreement has changed.
+    /// The changes made by the last agreement.
     adopted: Vec<Change>,
-    /// The generation of the configuration that is in force in this view.
+    /// Generation of this view's effective configuration.
     generation: u64,
-    /// How often each node has joined this one since the start.
+    /// How often each node has joined since startup.
     joins: BTreeMap<NodeId, u32>,
-    /// How often each link of each node began to work, and failed.
+    /// Up and down counts per node and link.
     link_changes: BTreeMap<(NodeId, u8), (u32, u32)>,
-    /// Whether that is the configuration of this node.
+    /// Whether this node has the effective configuration.
     in_force: bool,
-    /// When to offer the configuration in force to members with another one.
+    /// When to propose the effective configuration to members that differ.
     align_at: Option<Instant>,
-    /// A configuration was adopted, and these sockets are to be used.
+    /// Sockets to switch to after a configuration was adopted.
     new_sockets: Option<Vec<LinkSocket>>,
-    /// The members agreed on the ring before they adopted that configuration, so they only know each
-    /// other's former votes.
+    /// The ring was agreed before that configuration was adopted, so the members only know each other's old
+    /// votes.
     agreed_before: bool,
-    /// Messages of the agreement that the machine has yet to be given.
+    /// Agreement messages not yet submitted to the state machine.
     own: VecDeque<Vec<u8>>,
 }
 
@@ -269,7 +269,7 @@ impl Driver {
         self.known_sources.insert(place.ip());
     }
 
-    /// Runs until the ring was left.
+    /// Runs until the node has left the ring.
     pub(crate) fn run(mut self) {
         self.prepare_thread();
         self.resolve_rest();
@@ -292,7 +292,7 @@ impl Driver {
         (self.sink)(Event::Stopped);
     }
 
-    /// Waits while the main loop does not respond: the node must not look alive then.
+    /// Blocks while the main loop is unresponsive, so that the node does not appear alive.
     fn await_pulse(&self) {
         let Some(pulse) = &self.pulse else { return };
         let Some(pause) = pulse.overdue() else { return };
@@ -340,7 +340,7 @@ impl Driver {
         }
     }
 
-    /// Retries to resolve names, on a separate thread.
+    /// Retries name resolution on a separate thread.
     fn resolve_rest(&mut self) {
         let mut rest = std::mem::take(&mut self.unresolved);
         if rest.is_empty() {
@@ -389,7 +389,8 @@ impl Driver {
         let mut fds: Vec<libc::pollfd> = sockets.map(fd).collect();
         fds.push(fd(self.shared.wake.as_raw_fd()));
         let count = libc::nfds_t::try_from(fds.len()).unwrap_or(0);
-        // SAFETY: `fds` holds `count` valid structures, and `timeout` outlives the call. Errors and interruptions only make the loop go round.
+        // SAFETY: `fds` holds `count` valid structures, and `timeout` outlives the call. Errors and
+        // interruptions only cause another iteration.
         let ready =
             unsafe { libc::ppoll(fds.as_mut_ptr(), count, &raw const timeout, std::ptr::null()) };
         self.readable.clear();
@@ -450,7 +451,7 @@ impl Driver {
                     }
                     self.machine.handle(realtime::now(), Input::Packet { link, bytes });
                     self.drain();
-                    // A token does not wait until all that came after it was handled.
+                    // Flush now so that the token is not delayed by later datagrams.
                     self.flush();
                 }
                 if !more {
@@ -460,7 +461,7 @@ impl Driver {
         }
     }
 
-    /// After a pause: the data in the sockets is as old as the pause was long.
+    /// Discards the stale datagrams queued in the sockets during a pause.
     fn discard_old(&mut self) {
         if !std::mem::take(&mut self.discarding) {
             return;
@@ -502,7 +503,7 @@ impl Driver {
                     self.submit(control.encode(), FOR_QUORUM, guarantee);
                 }
                 Mail::Status(answer) => answer(self.status()),
-                // The configuration may have another address by now.
+                // The configured address may have changed meanwhile.
                 Mail::Resolved(found, place) if found.is_in(&self.config) => {
                     self.place(found.node, found.link, place);
                 }
@@ -534,7 +535,7 @@ impl Driver {
             }
         }
         self.inbox = inbox;
-        // What was sent at once is not part of the backlog any more.
+        // Messages sent immediately no longer count towards the backlog.
         self.update_backlog();
         self.flush();
     }
@@ -569,7 +570,7 @@ impl Driver {
         self.flush();
     }
 
-    /// Leaves once everything accepted has been sent, or the time for that is over.
+    /// Leaves once all accepted messages are sent or the timeout expires.
     fn finish_leaving(&mut self) {
         let Some(until) = self.leaving else { return };
         let now = realtime::now();
@@ -589,8 +590,7 @@ impl Driver {
         self.done = true;
     }
 
-    /// Carries out the machine's effects, except that the last datagrams may wait for
-    /// [`Driver::flush`].
+    /// Executes the state machine's effects. The last datagrams may stay buffered until [`Driver::flush`].
     fn drain(&mut self) {
         self.drain_effects();
         while let Some(input) = self.own_input() {
@@ -600,12 +600,12 @@ impl Driver {
         self.update_backlog();
     }
 
-    /// The next input that follows from the machine's effects.
+    /// The next input generated by the state machine's own effects.
     fn own_input(&mut self) -> Option<Input> {
         if let Some(change) = self.key_changes.pop_front() {
             return Some(Input::Key(change));
         }
-        // A node that is alone forms a new ring as soon as it has another configuration.
+        // Attach first, because a single node forms a new ring as soon as it is reconfigured.
         if std::mem::take(&mut self.attach) {
             return Some(Input::Attach(self.attachment()));
         }

@@ -1,4 +1,4 @@
-//! The interface of the ring for the rest of the process.
+//! The ring's interface to the rest of the process.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,9 +24,9 @@ use crate::pulse::Pulse;
 use crate::shared::{BACKLOG_MAX, GROUPS_MAX, Options, Reload, Shared, Sink, StartError, Status};
 use crate::state;
 
-/// Largest message.
+/// Maximum message size.
 const MESSAGE_MAX: usize = 64 << 20;
-/// How long the thread may take for one round before it counts as hung.
+/// The thread counts as hung if one loop iteration takes longer than this.
 const THREAD_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
@@ -50,10 +50,10 @@ pub enum SubmitError {
     /// Larger than 64 MiB.
     #[error("the message is larger than 64 MiB")]
     TooLarge,
-    /// The ring was left.
+    /// The node has left the ring.
     #[error("the ring was left")]
     Stopped,
-    /// This is not done here, but by a program that the text names.
+    /// Not supported by this backend; the text names the program to use instead.
     #[error("{0}")]
     Elsewhere(&'static str),
 }
@@ -67,10 +67,10 @@ impl From<Refusal> for SubmitError {
     }
 }
 
-/// What the layers above need of a membership: that of our own ring ([`Transport`]), or that of a
-/// running Corosync. Both report [`Event`](crate::Event)s.
+/// The membership interface used by the upper layers, implemented by the built-in ring ([`Transport`]) and by
+/// the Corosync backend. Both report [`Event`](crate::Event)s.
 pub trait Membership: Send + Sync {
-    /// Whether the ring's thread works: it has not stopped, and does not hang.
+    /// Whether the ring thread is neither stopped nor hung.
     fn is_alive(&self) -> bool;
 
     /// Sends a message to all members, in order. It is delivered to the local node as well, exactly
@@ -83,34 +83,34 @@ pub trait Membership: Send + Sync {
     /// Sets the expected votes on all members of the partition.
     ///
     /// # Errors
-    /// If the ring was left.
+    /// If the node has left the ring.
     fn set_expected_votes(&self, votes: u32) -> Result<(), SubmitError>;
 
-    /// Stops waiting for all nodes (`wait_for_all`) on all members of the partition.
+    /// Cancels `wait_for_all` on all members of the partition.
     ///
     /// # Errors
-    /// If the ring was left.
+    /// If the node has left the ring.
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError>;
 
-    /// Has all members of the partition change their configuration, or none of them. The changes, or
-    /// the reason why nothing was changed, are passed to `answer` on the ring's thread.
+    /// Changes the configuration atomically on all members of the partition. `answer` is called on the ring
+    /// thread with the changes, or with the reason why nothing changed.
     ///
     /// # Errors
-    /// If the ring was left.
+    /// If the node has left the ring.
     fn reload(
         &self,
         request: Reload,
         answer: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
     ) -> Result<(), SubmitError>;
 
-    /// Requests the state, which is passed to `answer` on the ring's thread.
+    /// Requests the status, which is passed to `answer` on the ring thread.
     ///
     /// # Errors
-    /// If the ring was left.
+    /// If the node has left the ring.
     fn status_with(&self, answer: Box<dyn FnOnce(Status) + Send>) -> Result<(), SubmitError>;
 
-    /// Tells the vote counter that this node knows what the other members of the view with this id
-    /// did without it; see [`Votequorum::up_to_date`](membership_quorum::Votequorum::up_to_date).
+    /// Notifies the vote counter that this node has caught up with the members of this view; see
+    /// [`Votequorum::up_to_date`](membership_quorum::Votequorum::up_to_date).
     fn synced(&self, view: u64);
 
     /// Leaves the ring, so that the others continue without waiting for a timeout, and waits for
@@ -178,11 +178,11 @@ impl Transport {
         self.me
     }
 
-    /// Sends messages to the process groups on all members, in order, as [`Membership::submit`] does for
-    /// the layers above. [`Transport::wake`] has to follow, whatever the result.
+    /// Sends messages to the process groups on all members, in order, like [`Membership::submit`]. The caller
+    /// must then call [`Transport::wake`], regardless of the result.
     ///
     /// # Errors
-    /// If not all were accepted; the others stay in `queue`. After [`SubmitError::Busy`],
+    /// If not all messages were accepted; the rest stay in `queue`. After [`SubmitError::Busy`],
     /// [`Event::GroupsReady`] follows once there is room.
     pub fn submit_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
         let sent = self.post_to_groups(queue);
@@ -190,14 +190,14 @@ impl Transport {
         sent
     }
 
-    /// Wakes the ring's thread for what was submitted to the groups. It may take the processor from the caller,
-    /// so that should have submitted all that it has.
+    /// Wakes the ring thread to send submitted group messages. That thread may preempt the caller, so submit
+    /// everything first.
     pub fn wake(&self) {
         self.shared.ring_bell();
     }
 
-    /// Whether a silent member keeps its place for the token timeout, as with Corosync, or as much of it
-    /// as [`Options::silence_limit`] and a quorum device allow. Without effect if `corosync.conf` has
+    /// Sets whether a silent member is kept for the token timeout, as in Corosync, capped by
+    /// [`Options::silence_limit`] and any quorum device. Has no effect if `corosync.conf` has
     /// `heartbeat_confirm`, or `detection: fast` and no `token`.
     pub fn tolerate_pauses(&self, tolerates: bool) {
         self.shared.tolerates_pauses.store(tolerates, Ordering::Release);
@@ -223,8 +223,8 @@ impl Transport {
         if queue.is_empty() { Ok(()) } else { Err(SubmitError::Busy) }
     }
 
-    /// Tells all members whether this node has the votes of the quorum device in this ring. Waits
-    /// for room if necessary, so it must not be called from the callback.
+    /// Notifies all members whether this node has the quorum device's votes in this ring. Blocks while the
+    /// queue is full, so it must not be called from the callback.
     pub fn device_vote(&self, ring: wire::RingId, vote: bool) {
         self.insist(Mail::Control(Control::Device { ring: ring.seq, vote }));
     }
@@ -233,7 +233,7 @@ impl Transport {
     pub fn status(&self) -> Option<Status> {
         let (sender, receiver) = channel();
         let answer = move |status| {
-            // It fails if the caller has stopped waiting.
+            // Fails if the caller has timed out.
             let _ = sender.send(status);
         };
         self.status_with(Box::new(answer)).ok()?;

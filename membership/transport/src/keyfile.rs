@@ -15,7 +15,7 @@ const LEN_MIN: u64 = 128;
 const LEN_MAX: u64 = 4096;
 const LEN_MADE: usize = 256;
 
-/// The content of a key file. It is not shown in logs.
+/// The contents of a key file; redacted in logs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(Vec<u8>);
 
@@ -25,7 +25,7 @@ impl Key {
         Key(bytes)
     }
 
-    /// A new key.
+    /// Generates a random key.
     pub(crate) fn generate() -> io::Result<Key> {
         let mut bytes = vec![0; LEN_MADE];
         SystemRandom::new()
@@ -38,7 +38,7 @@ impl Key {
         self.0
     }
 
-    /// Distinguishes keys without telling anything about them.
+    /// Identifies the key without revealing it.
     pub(crate) fn fingerprint(&self) -> String {
         let digest = ring::digest::digest(&ring::digest::SHA256, &self.0);
         digest.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
@@ -61,18 +61,15 @@ pub enum KeyError {
          `crypto_hash: none`"
     )]
     Missing(PathBuf),
-    /// Other users may read it.
+    /// The file is accessible to other users.
     #[error("the key file {path} has mode {mode:04o}; run `chmod 0400 {path}`")]
     Mode {
-        /// The file.
         path: PathBuf,
-        /// Its permission bits.
         mode: u32,
     },
-    /// It belongs to another user.
+    /// The file belongs to another user.
     #[error("the key file {path} belongs to user {owner}; run `chown root {path}`")]
     Owner {
-        /// The file.
         path: PathBuf,
         /// The owner's user id.
         owner: u32,
@@ -82,9 +79,7 @@ pub enum KeyError {
         "the key file {path} has {len} bytes instead of {LEN_MIN} to {LEN_MAX}; create a new one"
     )]
     Length {
-        /// The file.
         path: PathBuf,
-        /// Its length.
         len: u64,
     },
     /// All bytes are identical, so it was not generated at random.
@@ -93,12 +88,10 @@ pub enum KeyError {
     /// A key exists already and is not overwritten.
     #[error("the key file {0} exists already; remove it first if all nodes are to get a new key")]
     Exists(PathBuf),
-    /// It cannot be read or written.
+    /// The file cannot be read or written.
     #[error("the key file {path}: {source}")]
     Io {
-        /// The file.
         path: PathBuf,
-        /// The system's error.
         source: io::Error,
     },
 }
@@ -108,7 +101,7 @@ pub(crate) fn path_of(config: &Config) -> PathBuf {
     PathBuf::from(config.totem.keyfile.as_deref().unwrap_or("/etc/corosync/authkey"))
 }
 
-/// Reads a key file and checks that it is secret.
+/// Reads a key file and checks its owner and permissions.
 ///
 /// # Errors
 /// See [`KeyError`].
@@ -160,7 +153,6 @@ pub fn keygen(path: &Path) -> Result<(), KeyError> {
     file.sync_all().map_err(io)
 }
 
-/// Eight random bytes as a number.
 pub(crate) fn random_u64() -> io::Result<u64> {
     let mut bytes = [0; 8];
     SystemRandom::new()

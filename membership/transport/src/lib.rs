@@ -1,10 +1,9 @@
-//! The driver of the ring: sockets, its own real-time thread, timers.
+//! The ring driver: sockets, a dedicated real-time thread, and timers.
 //!
-//! [`Transport::start`] runs the machines of `membership-totem` and `membership-quorum` on a thread
-//! of their own, so that nothing in the rest of the process can delay the token. Events are
-//! reported through one callback, called on that thread: it must hand them over and return
-//! immediately. Requests are made through [`Transport`], which is cheap to clone and never blocks
-//! (except [`Transport::status`], which waits for the thread's answer).
+//! [`Transport::start`] runs the `membership-totem` and `membership-quorum` state machines on a dedicated
+//! thread, so the rest of the process cannot delay the token. Events are reported through one callback on
+//! that thread, which must hand them off without blocking. Requests go through [`Transport`], which is cheap
+//! to clone and never blocks (except [`Transport::status`], which waits for the thread's reply).
 
 mod address;
 mod answers;

@@ -1,37 +1,35 @@
-//! The queue of requests from other threads to the ring's thread.
+//! Request queue from other threads to the ring thread.
 //!
-//! The channels of the standard library do not do here. Their receiver spins while a sender has
-//! reserved a place and not filled it yet. With real-time priority, on a machine without an idle
-//! processor, it would keep that very sender from running, and the ring would stand still for up to a
-//! second.
+//! The standard library's channels are unsuitable because the receiver spins while a sender has reserved a
+//! slot but not filled it. With real-time priority and no idle CPU, this is a priority inversion that stalls
+//! the ring for up to a second.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::thread;
 use std::time::Duration;
 
-/// Requests that may wait for the thread; further ones are refused.
+/// Queue capacity; further requests are rejected.
 const WAITING_MAX: usize = 4096;
-/// The interval between attempts to post a request that must not be lost, while the queue is full.
+/// Retry interval for a request that must not be lost while the queue is full.
 const TRY_AGAIN: Duration = Duration::from_millis(10);
 
 /// Why a request was not added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Too many are waiting.
     Full,
-    /// The ring's thread has ended.
+    /// The ring thread has exited.
     Closed,
 }
 
 struct Queue<T> {
     waiting: VecDeque<T>,
-    /// The ring's thread has ended.
+    /// The ring thread has exited.
     closed: bool,
 }
 
-/// The queue. Whoever tries to add something rings the thread's bell afterwards, even if there was no
-/// room: the thread may have found the queue locked.
+/// Senders must wake the ring thread after every attempt, even if the queue was full, because the thread may
+/// have found the queue locked.
 pub(crate) struct Mailbox<T> {
     queue: Mutex<Queue<T>>,
 }
@@ -58,8 +56,8 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// Adds a request and rings the bell, waiting for room if necessary. The request is dropped if the
-    /// thread has ended.
+    /// Adds a request and wakes the thread, blocking while the queue is full. The request is dropped if the
+    /// thread has exited.
     pub(crate) fn insist(&self, mut mail: T, ring_bell: impl Fn()) {
         while let Err((Refusal::Full, refused)) = self.post(mail) {
             ring_bell();
@@ -69,8 +67,8 @@ impl<T> Mailbox<T> {
         ring_bell();
     }
 
-    /// Exchanges the waiting requests for `empty`. Never waits: if another thread is just adding a
-    /// request, nothing is exchanged, and that thread's bell follows.
+    /// Swaps the queued requests with `empty`. Never blocks: if a sender holds the lock, nothing is swapped
+    /// and that sender's wakeup follows.
     pub(crate) fn take(&self, empty: &mut VecDeque<T>) {
         let mut queue = match self.queue.try_lock() {
             Ok(queue) => queue,
@@ -80,13 +78,13 @@ impl<T> Mailbox<T> {
         std::mem::swap(&mut queue.waiting, empty);
     }
 
-    /// Drops what is waiting, and refuses everything from now on.
+    /// Drops all queued requests and rejects further ones.
     pub(crate) fn close(&self) {
         let mut queue = self.queue();
         queue.closed = true;
         let dropped = std::mem::take(&mut queue.waiting);
         drop(queue);
-        // Their answers may want the queue.
+        // Drop outside the lock, because the reply callbacks may use the queue.
         drop(dropped);
     }
 }

@@ -1,12 +1,11 @@
-//! The pulse of the daemon's main loop.
+//! Liveness signal of the daemon's main loop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The main loop beats to show the ring's thread that it responds. While a beat is overdue the ring
-/// is silent, so that the other nodes treat this one as lost. Afterwards it continues as after a
-/// pause.
+/// A heartbeat from the main loop to the ring thread. While it is overdue the ring sends nothing, so the
+/// other nodes declare this one lost. The ring then resumes as after a pause.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     begin: Instant,
@@ -16,12 +15,12 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// Creates a pulse that beats now and may pause for up to `limit`.
+    /// Creates a pulse that becomes overdue `limit` after the last beat, starting now.
     pub fn new(limit: Duration) -> Pulse {
         Pulse { begin: Instant::now(), last: Arc::new(AtomicU64::new(0)), limit }
     }
 
-    /// The loop is alive.
+    /// Signals that the loop is alive.
     pub fn beat(&self) {
         let since = u64::try_from(self.begin.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.last.store(since, Ordering::Release);

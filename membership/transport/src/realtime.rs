@@ -1,4 +1,4 @@
-//! Priority and memory of the ring's thread, and its clock.
+//! Scheduling priority, memory locking and clock of the ring thread.
 
 use std::io;
 
@@ -19,7 +19,7 @@ pub(crate) fn raise_priority() -> io::Result<()> {
 
 /// Sets the niceness of the calling thread.
 pub(crate) fn set_nice(nice: i8) -> io::Result<()> {
-    // SAFETY: takes numbers only; 0 is the calling thread.
+    // SAFETY: takes no pointers; 0 is the calling thread.
     let rc = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice.into()) };
     if rc == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -1,4 +1,4 @@
-//! What the ring's thread and the handles to it have in common.
+//! Types shared between the ring thread and its handles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,45 +17,42 @@ use crate::keyfile::{Key, KeyError};
 use crate::pulse::Pulse;
 use crate::socket::headers;
 
-/// Bytes that may wait to be sent before [`crate::Transport::submit`] returns `Busy`.
+/// Send backlog in bytes above which [`crate::Transport::submit`] returns `Busy`.
 pub(crate) const BACKLOG_MAX: usize = 16 << 20;
-/// The same for [`crate::Transport::submit_to_groups`]: enough to keep the ring busy, and so little that
-/// the daemon's own messages, which queue behind it, hardly wait.
+/// Backlog limit for [`crate::Transport::submit_to_groups`]: enough to keep the ring busy, but small enough
+/// to barely delay the daemon's own messages queued behind it.
 pub(crate) const GROUPS_MAX: usize = 1 << 20;
 
-/// How to run the ring.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The configuration.
     pub config: Config,
-    /// The file that it was read from, to be read again by [`crate::Transport::reload`].
+    /// Path of the configuration, reread by [`crate::Transport::reload`].
     pub config_file: Option<PathBuf>,
     /// The local node's name or address, if the host's name and addresses do not identify it.
     pub local: Option<String>,
     /// The key. `None`: read the configured or default key file, unless the configuration disables
     /// encryption.
     pub key: Option<Key>,
-    /// Folder for data that must survive a restart.
+    /// Directory for persistent state.
     pub state_dir: PathBuf,
-    /// The result of [`crate::begin_incarnation`], if others need it as well. `None`: begin a new
-    /// one.
+    /// The result of [`crate::begin_incarnation`], if other components also need it. `None` begins a new
+    /// incarnation.
     pub incarnation: Option<Incarnation>,
     /// Lock the whole process's memory.
     pub lock_memory: bool,
-    /// The main loop's pulse: the ring is silent while it does not beat. Without one the ring works
-    /// as long as the process runs.
+    /// The main loop's liveness signal; the ring sends nothing while it is overdue. Without one, the ring
+    /// runs as long as the process does.
     pub pulse: Option<Pulse>,
-    /// The versions of the protocol between nodes to offer.
+    /// Cluster protocol versions to offer.
     pub versions: Versions,
     /// A limit for [`crate::Transport::tolerate_pauses`].
     pub silence_limit: Option<SilenceLimit>,
 }
 
-/// How long the ring may keep a silent member without endangering something that relies on this node
-/// noticing that it is cut off.
+/// Upper limit on how long the ring may keep a silent member, for components that rely on this node detecting
+/// a partition in time.
 #[derive(Clone, Copy, Debug)]
 pub struct SilenceLimit {
-    /// The time.
     pub time: Duration,
     /// What an operator can do to raise it, for the log: "raise X".
     pub remedy: &'static str,
@@ -102,67 +99,59 @@ pub enum StartError {
     /// A socket cannot be opened.
     #[error("link {link}: cannot use {address}")]
     Socket {
-        /// The link.
         link: u8,
         /// The local address.
         address: String,
-        /// The system's error.
         source: io::Error,
     },
-    /// Data that must survive a restart cannot be stored.
+    /// Persistent state cannot be written.
     #[error(
         "cannot write to {path}; check that the disk is writable and has free space",
         path = path.display()
     )]
     State {
-        /// The folder.
+        /// The state directory.
         path: PathBuf,
-        /// The system's error.
         source: io::Error,
     },
-    /// The system refuses threads or event descriptors.
+    /// A thread or eventfd cannot be created.
     #[error("cannot get a thread or file descriptor from the system: {0}")]
     System(#[from] io::Error),
 }
 
-/// What the ring reports, in order.
+/// An event from the ring, reported in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A new membership, or a new quorum verdict for the same one. Sometimes two follow each other:
-    /// first the transitional members, then, after they were delivered what could not become safe
-    /// in the old view, the new view.
+    /// A new membership, or a new quorum decision for the same one. A transitional view may come first,
+    /// followed by the messages that could not become safe in the old view, and then the new view.
     View(View),
     /// An ordered message.
     Delivered(Delivered),
-    /// All members use this configuration from this point of the order on.
+    /// All members use this configuration from this point in the total order.
     Configured(Box<Config>),
-    /// The same, but reported immediately, for the quorum device: `Configured` may have to wait for
-    /// its votes.
+    /// Like `Configured`, but reported immediately for the quorum device, whose votes `Configured` may have
+    /// to wait for.
     Device(Box<Config>),
-    /// The ring has new members, or another quorum device. Reported immediately, for that device; if
-    /// its votes decide about the view, the view follows once they are known.
+    /// The ring's members or quorum device changed. Reported immediately for the device; if quorum depends on
+    /// its votes, the view follows once they are known.
     Ring {
-        /// The ring. After a change of the device its number is larger than before.
+        /// The ring id. Its number increases when the device changes.
         ring: RingId,
-        /// Its members.
         members: Vec<NodeId>,
     },
-    /// The ring has new members, at its place among the messages of process groups.
+    /// The ring's members changed; ordered with the process group messages.
     Members {
-        /// The ring.
         ring: RingId,
-        /// Its members.
         members: Vec<NodeId>,
-        /// Those that came from the same ring as this node and have delivered the same messages.
+        /// Members that came from this node's previous ring and delivered the same messages.
         together: Vec<NodeId>,
     },
     /// A message that was sent with [`crate::Transport::submit_to_groups`].
     Group(Delivered),
-    /// There is room for such messages again.
+    /// There is room for group messages again.
     GroupsReady,
-    /// All members know what [`crate::Transport::device_vote`] said.
+    /// All members have received a [`crate::Transport::device_vote`].
     DeviceVote {
-        /// The ring.
         ring: RingId,
         /// Whether this node has the device's votes.
         vote: bool,
@@ -170,17 +159,14 @@ pub enum Event {
     /// A new ring is being formed: nothing is delivered until the next view, and the current one is
     /// in doubt.
     Gathering(Reason),
-    /// One of several links to a node has failed, and not just for a moment, or works again.
+    /// One of several links to a node has a sustained failure, or has recovered.
     Outage {
-        /// The node.
         node: NodeId,
-        /// The link's number.
         link: u8,
-        /// Whether it has failed.
         failed: bool,
     },
-    /// The daemon of a node that was left out has ended, as its host says, and was not started again. What
-    /// it has started may still be running.
+    /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
+    /// started may still be running.
     Ended(NodeId),
     /// This process was paused for this long; the others may have continued without it.
     Paused(Duration),
@@ -188,38 +174,33 @@ pub enum Event {
     Ready,
     /// This node cannot remain a member; [`Event::Stopped`] follows.
     Failed(String),
-    /// The ring was left; no event follows.
+    /// The node has left the ring; this is the last event.
     Stopped,
 }
 
 /// The state of one link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkStatus {
-    /// Its number.
     pub link: u8,
     /// The local address.
     pub local: String,
-    /// For each peer its id, its address (empty if not resolved), and whether it is heard on this
-    /// link.
+    /// Per peer: id, address (empty if unresolved), and whether the link to it is up.
     pub peers: Vec<(NodeId, String, bool)>,
 }
 
-/// The state for tools.
+/// Membership status for tools.
 #[derive(Clone, Debug)]
 pub struct Status {
     /// The local node.
     pub me: NodeId,
     /// The names of all configured nodes.
     pub names: BTreeMap<NodeId, String>,
-    /// Those that only vote.
+    /// The vote-only nodes.
     pub votes_only: BTreeSet<NodeId>,
     /// The last view announced.
     pub view: View,
-    /// The ring.
     pub ring: membership_totem::Status,
-    /// Votes.
     pub quorum: membership_quorum::Status,
-    /// Links.
     pub links: Vec<LinkStatus>,
     /// Whether the ring's thread has real-time priority.
     pub realtime: bool,
@@ -236,8 +217,7 @@ impl Status {
         peers.into_iter().find(|(peer, ..)| *peer == node).map_or("", |(_, address, _)| address)
     }
 
-    /// The largest packet that arrives at a peer on one of its links, as far as `netmtu` allows;
-    /// `None` before that is known.
+    /// The path MTU to a peer on one link, capped at `netmtu`; `None` until known.
     pub fn path_mtu(&self, node: NodeId, link: &membership_totem::LinkStatus) -> Option<usize> {
         let is_v6 = self.address(node, link.link).contains(':');
         link.datagram.map(|size| size + headers(is_v6))
@@ -251,17 +231,17 @@ pub(crate) struct Shared {
     pub(crate) wake: EventFd,
     /// Bytes submitted and not yet in the ring.
     pub(crate) waiting: AtomicUsize,
-    /// Somebody is waiting for [`Event::Ready`].
+    /// A sender is waiting for [`Event::Ready`].
     pub(crate) wants_ready: AtomicBool,
-    /// Somebody is waiting for [`Event::GroupsReady`].
+    /// A sender is waiting for [`Event::GroupsReady`].
     pub(crate) groups_want_room: AtomicBool,
-    /// The view of the latest call of [`Transport::synced`](crate::Transport::synced), until the
-    /// thread has seen it; else 0.
+    /// The view from the latest [`Transport::synced`](crate::Transport::synced) call; reset to 0 when the
+    /// thread reads it.
     pub(crate) synced: AtomicU64,
     /// See [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses).
     pub(crate) tolerates_pauses: AtomicBool,
     pub(crate) stopped: AtomicBool,
-    /// That of the ring's thread.
+    /// The ring thread's liveness signal.
     pub(crate) pulse: Pulse,
 }
 

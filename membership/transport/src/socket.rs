@@ -1,8 +1,8 @@
-//! One UDP socket for each link; many datagrams with one system call.
+//! One UDP socket per link, with batched system calls.
 //!
-//! Datagrams of one size to one node pass through the kernel as one packet (segmentation offload,
-//! in both directions), which makes large messages cheap. Where the kernel or the device refuses
-//! that, they are sent one by one.
+//! Equal-sized datagrams to one node pass through the kernel as a single packet, called a train here (UDP GSO
+//! and GRO). This makes large messages cheap. If the kernel or the device rejects a train, its datagrams are
+//! sent individually.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,21 +18,21 @@ use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, Type};
 const BATCH: usize = 64;
 /// Packets per system call when receiving; each may be a train of datagrams.
 const BATCH_IN: usize = 16;
-/// The largest packet that UDP has.
+/// Maximum UDP packet size.
 const PACKET_MAX: usize = 65_535;
-/// Datagrams in one packet, and their bytes.
+/// Maximum datagrams and bytes per train.
 const TRAIN_MAX: usize = 60;
 const TRAIN_BYTES: usize = 64_000;
-/// So many datagrams for one node do not wait for further ones: with the usual size they fill a train.
+/// Flush once this many datagrams are queued for one node; at the usual size they fill a train.
 const FULL: usize = 44;
 const BUFFER_BYTES: usize = 8 << 20;
-/// How long to wait when the kernel has no room for datagrams.
+/// How long to wait when the send buffer is full.
 const WAIT_MS: i32 = 2;
 /// Headers of IPv4 and UDP, and of IPv6 and UDP.
 const HEADERS_V4: usize = 28;
 const HEADERS_V6: usize = 48;
 
-/// What the headers of a datagram add to its size.
+/// IP and UDP header overhead.
 pub(crate) fn headers(v6: bool) -> usize {
     if v6 { HEADERS_V6 } else { HEADERS_V4 }
 }
@@ -42,14 +42,13 @@ pub(crate) struct LinkSocket {
     socket: Socket,
     is_v6: bool,
     buffers: Vec<Vec<u8>>,
-    /// What is to be sent, and how much of it goes to the same node as the first datagram.
+    /// The send queue, and how many of its datagrams go to the same node as the first.
     queue: Vec<Outgoing>,
     to_first: usize,
     /// Whether trains of datagrams can be sent; false once a device could not segment one.
     trains: AtomicBool,
 }
 
-/// A datagram to send.
 pub(crate) struct Outgoing {
     pub(crate) node: NodeId,
     pub(crate) to: SockAddr,
@@ -88,7 +87,7 @@ impl LinkSocket {
             socket.set_only_v6(true)?;
         }
         grow_buffers(&socket);
-        // Interactive traffic with low delay; networks may ignore it.
+        // Request low-delay service; networks may ignore it.
         let _ = match local {
             SocketAddr::V4(_) => socket.set_tos_v4(0xb8),
             SocketAddr::V6(_) => socket.set_tclass_v6(0xb8),
@@ -104,7 +103,7 @@ impl LinkSocket {
         self.socket.as_raw_fd()
     }
 
-    /// The bytes that the kernel grants for datagrams received but not read.
+    /// The receive buffer size granted by the kernel.
     pub(crate) fn receive_buffer(&self) -> usize {
         self.socket.recv_buffer_size().unwrap_or(0)
     }
@@ -132,8 +131,8 @@ impl LinkSocket {
             header.msg_hdr.msg_control = ptr::from_mut(&mut controls[at]).cast();
             header.msg_hdr.msg_controllen = size_of::<Control>();
         }
-        // SAFETY: the headers point into `names`, `controls`, `parts` and `self.buffers`, which
-        // outlive the call, and their lengths are the true ones.
+        // SAFETY: the headers point into `names`, `controls`, `parts` and `self.buffers`, which outlive the
+        // call, and their lengths are correct.
         let count = unsafe {
             libc::recvmmsg(
                 self.socket.as_raw_fd(),
@@ -167,8 +166,8 @@ impl LinkSocket {
         Ok(count == BATCH_IN)
     }
 
-    /// Takes a datagram that is sent with others: at [`LinkSocket::flush`], or as soon as these fill a
-    /// train. So the receivers of many datagrams begin while the sender still prepares the last ones.
+    /// Queues a datagram until [`LinkSocket::flush`] or until a train is full, so that receivers can start
+    /// while the sender prepares the rest.
     pub(crate) fn push(&mut self, outgoing: Outgoing) {
         let is_first = self.queue.first().is_none_or(|first| first.node == outgoing.node);
         if is_first && self.to_first == FULL {
@@ -178,7 +177,7 @@ impl LinkSocket {
         self.queue.push(outgoing);
     }
 
-    /// Sends all datagrams that are waiting.
+    /// Sends all queued datagrams.
     pub(crate) fn flush(&mut self) {
         if self.queue.is_empty() {
             return;
@@ -211,7 +210,7 @@ impl LinkSocket {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) if lengths[0] > 1 && passes_one_by_one(&e) => {
                     trains = false;
-                    // A route may take larger datagrams again, but the device stays the same.
+                    // A route's MTU may grow again, but a device without segmentation offload stays that way.
                     if e.raw_os_error() == Some(libc::EIO) {
                         self.trains.store(false, Ordering::Relaxed);
                     }
@@ -222,16 +221,15 @@ impl LinkSocket {
         }
     }
 
-    /// Sends a datagram that must not be fragmented, here or on its way. One that is too large for that
-    /// is lost, like any other that does not arrive.
+    /// Sends a datagram with fragmentation disabled. An oversized one is silently lost.
     pub(crate) fn send_whole(&self, to: &SockAddr, bytes: &[u8]) {
-        // It can only be set for the whole socket; no other thread uses it in between.
+        // The option applies to the whole socket; no other thread uses it meanwhile.
         self.set_fragmented(false);
         let _ = self.socket.send_to(bytes, to);
         self.set_fragmented(true);
     }
 
-    /// Whether datagrams that are too large for their way are fragmented.
+    /// Sets whether datagrams above the path MTU are fragmented.
     fn set_fragmented(&self, allowed: bool) {
         let (level, option, value) = match (self.is_v6, allowed) {
             (false, true) => (libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_WANT),
@@ -241,7 +239,7 @@ impl LinkSocket {
                 (libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_PROBE)
             }
         };
-        // SAFETY: the value is a C int that outlives the call, and its length is the true one.
+        // SAFETY: the value is a C int that outlives the call, and its length is correct.
         unsafe {
             libc::setsockopt(
                 self.socket.as_raw_fd(),
@@ -313,10 +311,10 @@ fn grow_buffers(socket: &Socket) {
     }
 }
 
-/// Lets the kernel pass trains of datagrams as one buffer. Without it they arrive one by one.
+/// Enables UDP GRO, so that the kernel passes a train as one buffer.
 fn accept_trains(socket: &Socket) {
     let on: libc::c_int = 1;
-    // SAFETY: the value is a C int that outlives the call, and its length is the true one.
+    // SAFETY: the value is a C int that outlives the call, and its length is correct.
     unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
@@ -328,8 +326,8 @@ fn accept_trains(socket: &Socket) {
     }
 }
 
-/// How the first datagrams of the queue are packed: those of one size to one node together, the
-/// last of which may be shorter.
+/// Splits the front of the queue into trains: equal-sized datagrams to one node, of which the last may be
+/// shorter.
 fn train_lengths(queue: &[Outgoing], trains: bool) -> Vec<usize> {
     let mut lengths = Vec::new();
     let mut rest = queue;
@@ -358,11 +356,11 @@ fn passes_one_by_one(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EIO | libc::EMSGSIZE | libc::EINVAL))
 }
 
-/// Tells the kernel at which size to segment the train. The header's control room is a [`Control`].
+/// Sets the train's segment size. The header's control buffer must be a [`Control`].
 fn put_train_size(header: &mut libc::msghdr, size: usize) {
     let size = u16::try_from(size).unwrap_or(u16::MAX);
-    // SAFETY: the control room is 64 bytes, aligned to 8, more than one message with two bytes of
-    // data needs; `CMSG_FIRSTHDR` is therefore not null and `CMSG_DATA` is inside it.
+    // SAFETY: the control buffer is 64 bytes and 8-byte aligned, enough for one message with two bytes of
+    // data, so `CMSG_FIRSTHDR` is not null and `CMSG_DATA` is in bounds.
     unsafe {
         header.msg_controllen = libc::CMSG_SPACE(2) as usize;
         let message = libc::CMSG_FIRSTHDR(header);
@@ -375,8 +373,8 @@ fn put_train_size(header: &mut libc::msghdr, size: usize) {
 
 /// The size of the datagrams in a received train, if it is one.
 fn train_size(header: &libc::msghdr) -> Option<usize> {
-    // SAFETY: the kernel has filled the control room and set its length, so the macros stay
-    // inside it; the data of this kind of message is a C int.
+    // SAFETY: the kernel has filled the control buffer and set its length, so the macros stay in bounds; this
+    // message type holds a C int.
     unsafe {
         let mut message = libc::CMSG_FIRSTHDR(header);
         while let Some(found) = message.as_ref() {
@@ -390,8 +388,8 @@ fn train_size(header: &libc::msghdr) -> Option<usize> {
     None
 }
 
-/// How many bytes that were written to a local socket its other end has not read, including the system's
-/// overhead for them. 0 if the system does not tell.
+/// Bytes written to a local socket that the peer has not read yet, including kernel overhead; 0 if
+/// unavailable.
 pub fn unread_bytes(socket: BorrowedFd<'_>) -> usize {
     let mut bytes: libc::c_int = 0;
     // SAFETY: the request writes one C int, for which `bytes` has room.
@@ -409,7 +407,7 @@ mod tests {
         let (sender, mut receiver) =
             (LinkSocket::bind(0, local).unwrap(), LinkSocket::bind(0, local).unwrap());
         let to = receiver.socket.local_addr().unwrap();
-        // The device `lo` takes packets of 65,536 bytes, but UDP has none that large.
+        // `lo` has an MTU of 65,536 bytes, which exceeds the largest UDP packet.
         for size in [65_508, 1400] {
             sender.send_whole(&to, &vec![7; size]);
         }

@@ -1,5 +1,4 @@
-//! Data that must survive a restart: the reserved ring number, the incarnation, and which
-//! configuration was in force.
+//! Persistent state: the reserved ring number, the incarnation and the last effective configuration.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -12,10 +11,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use membership_base::Incarnation;
 
-/// No real cluster reaches higher ones.
+/// Upper bound that no real cluster reaches.
 const RING_SEQ_MAX: u64 = 1 << 61;
 const GENERATION_MAX: u64 = 1 << 61;
-/// More than the generations of nodes that were stopped one after the other differ.
+/// Generation bonus for an edited file; exceeds any difference between nodes stopped one after another.
 const EDITED: u64 = 1 << 50;
 
 /// The file's content: four numbers.
@@ -25,22 +24,22 @@ pub(crate) struct Saved {
     pub(crate) incarnation: Incarnation,
     /// The generation of the configuration.
     pub(crate) generation: u64,
-    /// Which configuration it is; 0 if none was recorded.
+    /// The configuration's id; 0 if none was recorded.
     pub(crate) configuration: u64,
 }
 
 impl Saved {
-    /// The node starts with this configuration. If the file was changed meanwhile, it takes precedence
-    /// over files that were not, unless their nodes have quorum.
+    /// Records the configuration at startup. A file edited since the last run takes precedence over unedited
+    /// ones, unless their nodes are quorate.
     pub(crate) fn start_with(self, configuration: u64) -> Saved {
         let changed = self.configuration != 0 && self.configuration != configuration;
         let generation = self.generation + if changed { EDITED } else { 0 };
         Saved { generation, configuration, ..self }
     }
 
-    /// This generation is in force in a partition with quorum. If this node's configuration is
-    /// another one, it must rank below: this node may not get the new file before the next view,
-    /// in which it counts as one that had quorum.
+    /// Records that `generation` is effective in a quorate partition. A differing local configuration must
+    /// rank lower, because this node may not get the new file before the next view, in which it counts as
+    /// previously quorate.
     pub(crate) fn confirm(self, generation: u64, in_force: bool) -> Saved {
         let below = self.generation.min(generation.saturating_sub(1));
         Saved { generation: if in_force { generation } else { below }, ..self }
@@ -77,7 +76,7 @@ pub(crate) fn load(dir: &Path) -> Saved {
     }
 }
 
-/// Writes durably, by replacing the old file with a new one.
+/// Writes durably by atomically replacing the file.
 pub(crate) fn save(dir: &Path, saved: Saved) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let path = path_of(dir);
@@ -100,9 +99,9 @@ pub(crate) fn begin_incarnation(dir: &Path) -> io::Result<Incarnation> {
     Ok(incarnation)
 }
 
-/// Writes on a separate thread, because a disk may take seconds. Only the latest numbers wait for it.
+/// Writes on a separate thread, because a disk may take seconds. Only the latest values are queued.
 pub(crate) struct Writer {
-    /// `None` if the thread has seen them.
+    /// `None` once the thread has taken the values.
     latest: Arc<Mutex<Option<Saved>>>,
     bell: Sender<()>,
 }
@@ -127,7 +126,7 @@ impl Writer {
     pub(crate) fn save(&self, saved: Saved) {
         let unseen = self.latest.lock().unwrap_or_else(PoisonError::into_inner).replace(saved);
         if unseen.is_none() {
-            // It fails only if the thread has ended.
+            // Fails only if the thread has exited.
             let _ = self.bell.send(());
         }
     }
@@ -162,7 +161,7 @@ mod tests {
         let returned = Saved { generation: 100, configuration: 1, ..Saved::default() };
         assert_eq!(returned.confirm(300, true).generation, 300);
         assert_eq!(returned.confirm(300, false).generation, 100);
-        // Its file was edited while it was away.
+        // The file was edited while the node was down.
         assert_eq!(returned.start_with(2).confirm(300, false).generation, 299);
     }
 }

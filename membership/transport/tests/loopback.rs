@@ -1,4 +1,4 @@
-//! Three rings' ends in one process, over real sockets on the loopback interface.
+//! Three ring members in one process, over real sockets on the loopback interface.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,7 +11,7 @@ use membership_transport::{
     keygen,
 };
 
-/// Longest wait for anything; far more than a busy machine needs.
+/// Timeout for every wait; generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct End {
@@ -137,8 +137,7 @@ fn three_form_a_ring_agree_on_the_order_and_go_on_without_one() {
 fn busy_is_told_and_so_is_its_end() {
     let end = start(35_406, 2, 1);
     end.view_of(&[1]);
-    // A second node that never comes does not matter: a ring of one takes everything at once, so
-    // fill faster than the thread can read.
+    // A single-node ring accepts everything immediately, so submit faster than the thread can read.
     let mut busy = false;
     for _ in 0..2000 {
         match end.transport.submit(vec![0; 1 << 20], Guarantee::Agreed) {
@@ -188,7 +187,7 @@ fn without_a_key_it_does_not_start_unless_encryption_is_off_in_words() {
 
 #[test]
 fn without_real_time_priority_the_ring_has_the_configured_one() {
-    // Anybody may lower a priority.
+    // Lowering the priority needs no privilege.
     let config =
         membership_conf::Config { sched_rr: false, nice: Some(19), ..config(35_409, 1, "") };
     let state = tempfile::tempdir().unwrap();
@@ -211,7 +210,7 @@ fn a_node_whose_main_loop_does_not_answer_is_lost_until_it_does() {
     let limit = Duration::from_secs(2);
     let pulse = Pulse::new(limit);
     let ends = [start(35_435, 2, 1), start_with(35_435, 2, 2, Some(pulse.clone()))];
-    // The view of both is what the loop still answers for.
+    // Keep the pulse beating until both nodes are in one view.
     let together = |end: &End| loop {
         pulse.beat();
         match end.events.recv_timeout(Duration::from_millis(100)) {
@@ -222,7 +221,7 @@ fn a_node_whose_main_loop_does_not_answer_is_lost_until_it_does() {
     };
     ends.iter().for_each(together);
     ends[0].view_of(&[1]);
-    // Nor does its ring's thread get any further, and the daemon must not feed a watchdog then.
+    // The ring thread stalls too, so the daemon must stop feeding the watchdog.
     let stands_still = (0..2000).any(|_| {
         std::thread::sleep(PATIENCE / 2000);
         !ends[1].transport.is_alive()
@@ -234,7 +233,7 @@ fn a_node_whose_main_loop_does_not_answer_is_lost_until_it_does() {
     ends[1].transport.kill();
 }
 
-/// A ring's end that reads its configuration from a file of its own.
+/// Starts a ring member with its own configuration file.
 fn start_from_file(port: u16, text: &str, me: u32) -> (End, std::path::PathBuf) {
     let state = tempfile::tempdir().unwrap();
     let file = state.path().join("corosync.conf");
@@ -302,7 +301,7 @@ fn a_running_ring_gets_another_configuration_and_another_node() {
     let changes = reload(&ends[0].0, again()).unwrap();
     assert_eq!(changes, ["totem.token changes from the default to 5000"]);
 
-    // The key files have another content.
+    // The key files differ.
     std::fs::remove_file(key(1)).unwrap();
     keygen(&key(1)).unwrap();
     copy_key(&[2]);
@@ -319,7 +318,7 @@ fn a_running_ring_gets_another_configuration_and_another_node() {
         (1..=3).all(|me| std::fs::read(key(me)).is_ok_and(|new| new != old))
     });
 
-    // A node that was away comes back with an old file, and gets that of the others.
+    // A node that was down rejoins with an old file and receives the current one.
     let (last, _) = ends.pop().unwrap();
     last.transport.leave();
     ends[0].0.view_of(&[1, 2]);
@@ -345,7 +344,7 @@ fn a_running_ring_gets_another_configuration_and_another_node() {
         eventually("all expect its vote", || expected_votes() == 4);
     }
 
-    // A member is not removed, a node that has left is.
+    // A current member cannot be removed, but a node that has left can.
     let without = || Reload { text: Some(text(3, longer, 2)), ..Reload::default() };
     let refused = reload(&ends[0].0, without()).unwrap_err();
     assert!(refused.contains("node n4 is still a member"), "{refused}");
@@ -362,7 +361,7 @@ fn a_running_ring_gets_another_configuration_and_another_node() {
     ends.iter().for_each(|(end, _)| end.transport.leave());
 }
 
-/// Waits for what another thread does.
+/// Polls until `done` holds.
 fn eventually(what: &str, done: impl Fn() -> bool) {
     let begin = std::time::Instant::now();
     while !done() {

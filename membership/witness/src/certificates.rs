@@ -1,16 +1,15 @@
-//! TLS with the certificates that `corosync-qnetd-certutil` and `corosync-qdevice-net-certutil` (or
-//! `pcs`) create.
+//! TLS with the certificates created by `corosync-qnetd-certutil` and `corosync-qdevice-net-certutil` (or
+//! `pcs`).
 //!
-//! These programs keep them in an NSS database, which only NSS can read. So they are exported once,
-//! with NSS's own tools, to files next to the database: `ca.pem`, `cert.pem` and `key.pem`. That is
-//! repeated whenever the database is newer than the files. Files that somebody put there without a
-//! database are used as they are.
+//! These tools use an NSS database, which only NSS can read. The certificates are therefore exported with
+//! NSS's tools to `ca.pem`, `cert.pem` and `key.pem` next to the database, and re-exported whenever the
+//! database is newer. Without a database, existing files are used as they are.
 //!
-//! The certificates identify by their common name only: the witness is `Qnetd Server` (or has the
-//! name that its nodes know it by), and a node has the name of its cluster.
+//! Certificates are identified only by common name: `Qnetd Server` (or its configured host name) for the
+//! witness, and the cluster name for a node.
 //!
-//! `corosync-qdevice` sends the witness's common name when TLS begins, where only a host name is
-//! allowed, and rustls insists on that. So for a witness of such nodes, see [`NAME_REMEDY`].
+//! `corosync-qdevice` sends the witness's common name as SNI, which must be a host name, and rustls enforces
+//! that. See [`NAME_REMEDY`] for a witness that serves such nodes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,21 +34,21 @@ use tokio_rustls::rustls::{
 
 /// The common name of a witness.
 const WITNESS: &str = "Qnetd Server";
-/// What to do if a node calls the witness by a name that is not a host name.
+/// Advice for when a node sends an SNI value that is not a host name.
 pub(crate) const NAME_REMEDY: &str = "corosync-qdevice calls the witness by the common name of its certificate, and 'Qnetd Server' is \
      not a host name: issue one for a host name (certutil -S -n 'QNetd Cert' -s CN=HOST -c 'QNet CA' …) \
      and start corosync-qdevice with -S net_nss_qnetd_cn=HOST";
 /// The CA's name in both databases.
 const CA: &str = "QNet CA";
 
-/// Where one side's certificates are.
+/// The location of one side's certificates.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
-    /// The folder of the exported files. The database is in `nssdb`.
+    /// Directory of the exported files. The database is in its `nssdb` subdirectory.
     pub(crate) folder: &'static str,
     /// The certificate's name in the database.
     pub(crate) name: &'static str,
-    /// The command that creates them.
+    /// The command that creates the certificates.
     pub(crate) remedy: &'static str,
 }
 
@@ -92,11 +91,11 @@ fn load(place: Place) -> anyhow::Result<Files> {
     Ok(Files { roots, chain, key })
 }
 
-/// Exports the database, unless that was done since it was changed. As `pk12util` derives keys in 600,000
-/// rounds, this takes many seconds on a busy host.
+/// Exports the database if it changed since the last export. This takes many seconds on a busy host, because
+/// `pk12util` uses 600,000 key derivation rounds.
 pub(crate) fn export(place: Place) -> anyhow::Result<()> {
     static EXPORTING: Mutex<()> = Mutex::new(());
-    // A second attempt at the same time would only slow the first one down.
+    // A concurrent export would only slow this one down.
     let _one = EXPORTING.lock().unwrap_or_else(PoisonError::into_inner);
     let folder = Path::new(place.folder);
     let database = folder.join("nssdb");
@@ -122,7 +121,7 @@ pub(crate) fn export(place: Place) -> anyhow::Result<()> {
     let mut command = Command::new("openssl");
     command.args(["pkcs12", "-nodes", "-nocerts", "-in"]).arg(&bundle).arg("-passin");
     let key = run(command.arg(format!("file:{}", secret.display())))?;
-    // The key comes last: it tells that the export is complete.
+    // Write the key last, because it marks the export as complete.
     for (name, content) in [("ca.pem", ca), ("cert.pem", own), ("key.pem", key)] {
         let file = work.path().join(name);
         write_secret(&file, &content)?;
@@ -154,7 +153,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(crypto::ring::default_provider())
 }
 
-/// TLS for a node whose configuration names this host as the witness.
+/// The TLS configuration of a node whose witness is `host`.
 pub(crate) fn of_node(host: String) -> anyhow::Result<Arc<ClientConfig>> {
     let Files { roots, chain, key } = load(NODE)?;
     let builder =
@@ -167,7 +166,7 @@ pub(crate) fn of_node(host: String) -> anyhow::Result<Arc<ClientConfig>> {
     Ok(Arc::new(config))
 }
 
-/// TLS for the witness.
+/// The witness's TLS configuration.
 pub(crate) fn of_witness(certificate_required: bool) -> anyhow::Result<Arc<ServerConfig>> {
     let Files { roots, chain, key } = load(SERVER)?;
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
@@ -241,8 +240,8 @@ pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     common_name_in(parsed.subject())
 }
 
-/// The name is in a sequence of sets of attributes, each an object identifier and a text (X.501).
-/// `None` if there is not exactly one.
+/// Finds the common name in an X.501 name: a sequence of sets of (object identifier, string) attributes.
+/// Returns `None` unless there is exactly one.
 fn common_name_in(mut subject: &[u8]) -> Option<String> {
     const COMMON_NAME: [u8; 3] = [0x55, 4, 3];
     let mut names = Vec::new();

@@ -1,4 +1,4 @@
-//! The node's own checks (`quorum.device.heuristics`): commands that all have to succeed in time.
+//! Runs the heuristics commands (`quorum.device.heuristics`), all of which must succeed in time.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-/// Runs all commands at the same time. Those that take longer than `limit` are killed.
+/// Runs all commands concurrently and kills those that exceed `limit`.
 pub(crate) async fn run(commands: Vec<Vec<String>>, limit: Duration) -> bool {
     let mut running = JoinSet::new();
     for words in commands {
         running.spawn(async move { succeeds(&words).await });
     }
-    // What is left is killed when the set is dropped.
+    // Dropping the set kills the remaining commands.
     let all = async {
         while let Some(result) = running.join_next().await {
             if !result.unwrap_or(false) {

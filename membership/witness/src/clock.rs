@@ -1,8 +1,8 @@
-//! The clock of the machines.
+//! The clock for the state machines.
 
 use membership_base::Instant;
 
-/// Time since the process started using it.
+/// Monotonic time since the clock was created.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(std::time::Instant);
 
@@ -12,11 +12,11 @@ impl Clock {
     }
 
     pub(crate) fn now(self) -> Instant {
-        // 584 years fit.
+        // A `u64` of nanoseconds holds 584 years.
         Instant(u64::try_from(self.0.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// Waits until then; for ever without a time.
+    /// Sleeps until `until`, or forever if it is `None`.
     pub(crate) async fn wait(self, until: Option<Instant>) {
         match until {
             Some(at) => tokio::time::sleep(at.since(self.now())).await,

@@ -1,5 +1,5 @@
-//! The drivers of the quorum device's protocol (`membership-qdevice`): sockets, timers and the
-//! node's own checks. They decide nothing.
+//! Drivers for the quorum device protocol (`membership-qdevice`): sockets, timers and heuristics commands.
+//! They contain no policy.
 
 #![forbid(unsafe_code)]
 
@@ -21,14 +21,11 @@ pub use membership_qdevice::wire::Tls;
 pub use node::{Device, Vote};
 pub use server::run;
 
-/// How to run the witness.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The address to listen on; `None`: all of them.
+    /// The address to listen on; `None` for all addresses.
     pub address: Option<IpAddr>,
-    /// The TCP port.
     pub port: u16,
-    /// How it decides.
     pub settings: Settings,
     /// The local socket for tools.
     pub socket: PathBuf,

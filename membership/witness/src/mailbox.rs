@@ -1,7 +1,7 @@
-//! What the ring's thread has to say to that of the quorum device.
+//! Queue from the ring thread to the quorum device thread.
 //!
-//! The ring waits for nobody, and the device's thread may be behind, if the witness takes no data for
-//! instance. So of each kind of mail only the latest waits: it makes the earlier ones superfluous.
+//! The ring thread must never block, but the device thread may lag, e.g. if the witness stops reading. Only
+//! the latest message of each kind is therefore queued; it supersedes earlier ones.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;
@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 pub(crate) enum Mail {
     Input(Input),
-    /// To go on with another device.
+    /// Switch to another device.
     Replace(Box<(Settings, membership_conf::Device)>),
 }
 
@@ -20,7 +20,7 @@ impl Mail {
     fn replaces(&self, earlier: &Mail) -> bool {
         match (self, earlier) {
             (Mail::Input(new), Mail::Input(old)) => discriminant(new) == discriminant(old),
-            // It comes with the node list.
+            // A replacement includes the node list.
             (Mail::Replace(_), Mail::Replace(_) | Mail::Input(Input::Configured(_))) => true,
             _ => false,
         }
@@ -29,13 +29,13 @@ impl Mail {
 
 type Waiting = Arc<Mutex<VecDeque<Mail>>>;
 
-/// The end for the ring's thread. Once it is dropped, the other one gets what is left, and then `None`.
+/// The ring thread's end. After it is dropped, the receiver gets the remaining messages and then `None`.
 pub(crate) struct Sender {
     waiting: Waiting,
     bell: mpsc::Sender<()>,
 }
 
-/// The end for the device's thread.
+/// The device thread's end.
 pub(crate) struct Receiver {
     waiting: Waiting,
     bell: mpsc::Receiver<()>,
@@ -53,7 +53,7 @@ impl Sender {
         waiting.retain(|earlier| !mail.replaces(earlier));
         waiting.push_back(mail);
         drop(waiting);
-        // It fails if the receiver has not heard the last one yet, or while the process ends.
+        // Fails if a wakeup is already pending, or during process exit.
         let _ = self.bell.try_send(());
     }
 }

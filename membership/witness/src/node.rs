@@ -1,4 +1,4 @@
-//! A node's connection to its witness, on a thread of its own.
+//! A node's connection to its witness, on a dedicated thread.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use crate::tools::{self, Question};
 
 /// Bytes read at once.
 const READ: usize = 4096;
-/// A witness that takes nothing for this long is lost.
+/// Send timeout, after which the witness counts as lost.
 const SEND_MAX: Duration = Duration::from_secs(5);
 
 /// Called with the ring, and whether this node has the witness's vote in it. It may block.
@@ -42,19 +42,19 @@ const SOCKET: &str = "/run/corosync-qdevice/corosync-qdevice.sock";
 pub struct Device {
     me: NodeId,
     vote: Vote,
-    /// The identity of the device, and the way to its thread, which ends with this.
+    /// The device's identity and the channel to its thread, which exits when this is dropped.
     running: Option<(u64, mailbox::Sender)>,
     quorate: bool,
 }
 
 impl Device {
-    /// Without a device.
+    /// Creates the handle, with no device configured.
     pub fn new(me: NodeId, vote: Vote) -> Device {
         Device { me, vote, running: None, quorate: false }
     }
 
-    /// The members have adopted this configuration. A device that is new in it is connected once the
-    /// next ring is known.
+    /// Applies a configuration that the members have adopted. A new device is connected once the next ring is
+    /// known.
     pub fn configure(&mut self, config: &Config) {
         let device = config.quorum.device.clone().filter(|device| !device.is_external);
         let Some((device, identity)) = device.zip(config.device_identity()) else {
@@ -84,18 +84,18 @@ impl Device {
         }
     }
 
-    /// The ring has new members.
+    /// Reports a new ring.
     pub fn ring(&self, ring: RingId, members: Vec<NodeId>) {
         self.input(Input::Ring { ring, members });
     }
 
-    /// Whether the partition has quorum.
+    /// Reports whether the partition has quorum.
     pub fn quorate(&mut self, quorate: bool) {
         self.quorate = quorate;
         self.input(Input::Quorate(quorate));
     }
 
-    /// All members know whether this node has the witness's vote.
+    /// Reports that all members have received this node's vote.
     pub fn told(&self, ring: RingId, vote: bool) {
         self.input(Input::Told { ring, vote });
     }
@@ -155,7 +155,7 @@ struct Driver {
     device: membership_conf::Device,
     vote: Vote,
     stream: Option<Stream>,
-    /// Connects, or begins TLS.
+    /// The task that connects or performs the TLS handshake.
     opening: Option<JoinHandle<anyhow::Result<Stream>>>,
     checking: Option<JoinHandle<bool>>,
 }
@@ -194,7 +194,7 @@ impl Driver {
                     Some(Mail::Replace(new)) => {
                         let (settings, device) = *new;
                         self.device = device;
-                        // Its result would stand for checks that are not configured any more.
+                        // Abort a run of heuristics that are no longer configured.
                         if let Some(checks) = self.checking.take() {
                             checks.abort();
                         }
@@ -248,7 +248,7 @@ impl Driver {
             }
             other => Err(format!("unknown command '{other}'")),
         };
-        // The tool may have gone.
+        // The tool may have disconnected.
         let _ = question.answer.send(reply);
     }
 
@@ -317,8 +317,9 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
         None => true,
     };
     if device.tls != Tls::Off {
-        // The witness need not wait for that. Should it take longer than a connection may, the next attempt
-        // continues here. What is wrong with the certificates matters, and is said, once TLS begins.
+        // Export before connecting so that the witness does not have to wait. If this exceeds the connect
+        // timeout, the next attempt resumes here. Certificate errors are reported at the TLS handshake, where
+        // they matter.
         static TURN: Semaphore = Semaphore::const_new(1);
         let turn = TURN.acquire().await;
         let export = move || {
@@ -343,11 +344,11 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
     Err(last.into())
 }
 
-/// Begins TLS. The certificates are read each time, as they may have been renewed.
+/// Starts TLS. The certificates are reread each time because they may have been renewed.
 async fn secure(stream: Stream, host: String) -> anyhow::Result<Stream> {
     let Stream::Plain(stream) = stream else { bail!("TLS has begun already") };
     let config = tokio::task::spawn_blocking(|| certificates::of_node(host)).await??;
-    // The certificate is checked for the witness's own name, whatever its address.
+    // The verifier checks the witness's name, regardless of this address.
     let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
     let secured = TlsConnector::from(config).connect(name, stream).await?;
     Ok(Stream::Secured(Box::new(secured.into())))

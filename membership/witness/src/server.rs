@@ -1,4 +1,4 @@
-//! The witness: a process that accepts the nodes of many clusters.
+//! The witness: a process that serves the nodes of many clusters.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,13 +22,13 @@ use crate::show;
 use crate::stream::Stream;
 use crate::tools::{self, Question};
 
-/// Messages that may wait for a node; one that does not read them is disconnected.
+/// Send queue capacity per node; a node that lets it fill up is disconnected.
 const SEND_MAX: usize = 64;
-/// Events that may wait for the machine; connections are read no faster.
+/// Event queue capacity; a full queue applies backpressure to the connections.
 const EVENTS_MAX: usize = 1024;
-/// Time for a node to take a message, or to begin TLS.
+/// Timeout for a write to a node and for the TLS handshake.
 const PEER_MAX: Duration = Duration::from_secs(10);
-/// Connections that may wait to be accepted.
+/// Listen backlog.
 const BACKLOG: u32 = 128;
 
 enum Order {
@@ -38,10 +38,10 @@ enum Order {
 
 type Events = mpsc::Sender<(ConnectionId, Input)>;
 
-/// Runs the witness until it is asked to end.
+/// Runs the witness until it is asked to stop.
 ///
 /// # Errors
-/// If it cannot start: the certificates, the port or the socket for tools cannot be used.
+/// If the certificates, the port or the tool socket cannot be used.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let tls = match options.settings.tls {
         Tls::Off => None,
@@ -63,7 +63,7 @@ fn listen(options: &Options) -> io::Result<TcpListener> {
     };
     match options.address {
         Some(address) => bind((address, options.port).into()),
-        // Where there is IPv6, its socket accepts IPv4 as well.
+        // An IPv6 socket also accepts IPv4.
         None => bind((std::net::Ipv6Addr::UNSPECIFIED, options.port).into())
             .or_else(|_| bind((std::net::Ipv4Addr::UNSPECIFIED, options.port).into())),
     }
@@ -136,7 +136,7 @@ impl Witness {
             if let Err(error) = connection(id, stream, inbox, &events, acceptor).await {
                 tracing::debug!(%from, %error, "a connection has ended");
             }
-            // It fails only while the process ends.
+            // Fails only during process exit.
             let _ = events.send((id, Input::Closed)).await;
         });
     }
@@ -146,7 +146,7 @@ impl Witness {
             match effect {
                 Effect::Send(to, bytes) => self.order(to, Order::Send(bytes)),
                 Effect::StartTls(to) => self.order(to, Order::StartTls),
-                // The task sends what is waiting and ends when there can be no more orders.
+                // The task flushes its queue and exits once the channel is closed.
                 Effect::Close(id) => self.nodes.retain(|(node, _)| *node != id),
                 Effect::Notice(notice @ (Notice::Left { .. } | Notice::Refused { .. })) => {
                     tracing::warn!("{notice}");
@@ -160,12 +160,12 @@ impl Witness {
     fn order(&mut self, to: ConnectionId, order: Order) {
         let sent = self.nodes.iter().find(|(id, _)| *id == to).map(|(_, o)| o.try_send(order));
         if matches!(sent, Some(Err(_))) {
-            // It does not read: without a channel the task ends and reports that.
+            // The node is not reading. Dropping the channel ends the task, which reports the close.
             self.nodes.retain(|(id, _)| *id != to);
         }
     }
 
-    /// Answers a tool; returns whether the witness has to end.
+    /// Answers a tool request; returns whether the witness must exit.
     fn answer(&mut self, question: Question, options: &Options) -> bool {
         let Question { command, verbose, cluster, answer } = question;
         let reply = match command.as_str() {
@@ -174,7 +174,7 @@ impl Witness {
             "shutdown" => Ok(String::new()),
             other => Err(format!("unknown command '{other}'")),
         };
-        // The tool may have gone.
+        // The tool may have disconnected.
         let _ = answer.send(reply);
         command == "shutdown"
     }
@@ -190,7 +190,7 @@ fn refused(from: SocketAddr, error: &io::Error) {
     tracing::warn!(%from, %error, "a node cannot begin TLS; {remedy}");
 }
 
-/// Passes messages between a node and the machine, until one of them ends the connection.
+/// Relays messages between a node and the state machine until either closes the connection.
 async fn connection(
     id: ConnectionId,
     stream: TcpStream,
@@ -201,7 +201,7 @@ async fn connection(
     stream.set_nodelay(true)?;
     let mut stream = Stream::Plain(stream);
     let mut message = Vec::new();
-    // What follows the request for TLS is not a message any more.
+    // Stop reading messages after a TLS request, because the handshake follows.
     let mut paused = false;
     loop {
         let mut part = vec![0; wire::missing(&message)];
@@ -222,7 +222,7 @@ async fn connection(
                     let name = shown.and_then(|chain| chain.first()).and_then(common_name);
                     stream = Stream::Secured(Box::new(secured.into()));
                     paused = false;
-                    // It fails only while the process ends.
+                    // Fails only during process exit.
                     let _ = events.send((id, Input::Secured { name })).await;
                 }
                 None => {

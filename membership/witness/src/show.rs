@@ -1,4 +1,4 @@
-//! The state in the form that `corosync-qdevice-tool` and `corosync-qnetd-tool` print it.
+//! Status output in the format of `corosync-qdevice-tool` and `corosync-qnetd-tool`.
 
 use std::fmt::Write;
 use std::time::Duration;

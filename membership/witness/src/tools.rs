@@ -1,5 +1,5 @@
-//! The local socket of `corosync-qdevice-tool` and `corosync-qnetd-tool`: one line of words from the
-//! tool, then `OK` and the text to print, or `Error` and the reason.
+//! The local socket for `corosync-qdevice-tool` and `corosync-qnetd-tool`. The tool sends one command line;
+//! the reply is `OK` and the output, or `Error` and the reason.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -10,29 +10,28 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// The longest request.
+/// Maximum request size.
 const REQUEST_MAX: u64 = 4096;
-/// Time for a tool to send its request, and to take the answer.
+/// Timeout for a tool to send its request and read the reply.
 const TOOL_MAX: Duration = Duration::from_secs(5);
-/// Requests that may wait.
+/// Request queue capacity.
 const WAITING_MAX: usize = 10;
 
-/// What a tool asks for.
+/// A tool's request.
 pub(crate) struct Question {
     /// The command: `status`, `list` or `shutdown`.
     pub(crate) command: String,
-    /// More detail.
     pub(crate) verbose: bool,
-    /// Only this cluster.
+    /// Restricts the output to this cluster.
     pub(crate) cluster: Option<String>,
-    /// The text to print, or why there is none.
+    /// Receives the output or an error message.
     pub(crate) answer: oneshot::Sender<Result<String, String>>,
 }
 
-/// Listens on a socket that only the user of this process can use.
+/// Listens on a socket that only this process's user can access.
 ///
 /// # Errors
-/// If that is not possible.
+/// If the socket cannot be created.
 pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<Question>> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
@@ -48,7 +47,7 @@ pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<Question>> {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    // One after the other: there are few tools, and each is answered at once.
+                    // Serve sequentially; requests are rare and answered immediately.
                     let _ = tokio::time::timeout(TOOL_MAX, serve(stream, &questions)).await;
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -65,7 +64,7 @@ async fn serve(stream: UnixStream, questions: &mpsc::Sender<Question>) -> io::Re
     let (answer, receiver) = oneshot::channel();
     let reply = match parse(&line, answer) {
         Ok(question) => {
-            // It fails only while the process ends.
+            // Fails only during process exit.
             let _ = questions.send(question).await;
             receiver.await.unwrap_or_else(|_| Err("it is about to end".to_owned()))
         }
@@ -94,7 +93,7 @@ fn parse(line: &str, answer: oneshot::Sender<Result<String, String>>) -> Result<
     Ok(Question { command: command.to_owned(), verbose, cluster, answer })
 }
 
-/// Tools put names into quotation marks, with backslashes for those within.
+/// Tools quote names and escape embedded quotes with backslashes.
 fn unquote(name: &str) -> String {
     let inner = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
     let mut escaped = false;

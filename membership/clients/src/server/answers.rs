@@ -1,4 +1,4 @@
-//! Requests of programs.
+//! Client request handling.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,9 +15,9 @@ use crate::keys;
 use crate::shutdown::{IMMEDIATE, Question};
 use crate::state::state_of;
 
-/// The only key of the daemon that can be set.
+/// The only writable daemon-owned key.
 const WAIT_FOR_ALL: &str = "quorum.cancel_wait_for_all";
-/// How long the ring's state is good for another answer, if nothing is reported meanwhile.
+/// How long the cached ring status stays valid if no event invalidates it.
 const RECENT: Duration = Duration::from_millis(20);
 
 fn refusal(refusal: Refusal) -> CS {
@@ -34,7 +34,7 @@ fn response(result: Result<(), CS>) -> Response {
     result.map_or_else(|why| Response::Failed(why as u32), |()| Response::Done)
 }
 
-/// Whether only root may ask for this.
+/// Whether the request requires root.
 fn is_restricted(request: &Request) -> bool {
     matches!(
         request,
@@ -62,7 +62,7 @@ impl Server {
                 Ok(group) => {
                     let peer = client.peer;
                     let joined = self.groups.join(id, group, pid, wants_ring);
-                    // What it sent on a connection that it has closed may not have been taken yet.
+                    // Data sent on the process's closed connection may not have been processed yet.
                     let is_ending = self.clients.values().any(|c| c.has_ended && c.peer == peer);
                     response(joined.map_err(|why| match why {
                         Refusal::Exists if is_ending => CS::TryAgain,
@@ -131,7 +131,7 @@ impl Server {
             | Request::AdjustKey(..)
             | Request::ExpectVotes(_) => {
                 client.waits = Some(request);
-                // A program that reads many keys asks for one after the other.
+                // Use the cache, because clients read many keys one request at a time.
                 match self.recent.as_ref().filter(|(at, _)| at.elapsed() < RECENT) {
                     Some((_, status)) => self.inform(id, &Arc::clone(status)),
                     None => self.ask(Some(id)),
@@ -149,7 +149,7 @@ impl Server {
         }
     }
 
-    /// The answer to a request that had to wait. The next one may wait behind it.
+    /// Sends the response to a deferred request, which may unblock the next one.
     pub(super) fn answer_late(&mut self, id: ClientId, answer: &Response) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.waits = None;
@@ -158,7 +158,7 @@ impl Server {
         }
     }
 
-    /// Answers a request for which the ring's state was needed.
+    /// Answers a request that needed the ring status.
     pub(super) fn inform(&mut self, id: ClientId, status: &Status) {
         let waits = self.clients.get_mut(&id).and_then(|client| client.waits.take());
         let Some(request) = waits else { return };
@@ -205,7 +205,7 @@ impl Server {
         response(done)
     }
 
-    /// Fewer votes than there are make no sense, and no partition loses its quorum by this.
+    /// Rejects a value below the votes present, or one that would make the partition lose quorum.
     fn expect_votes(&self, status: &Status, votes: u32) -> Result<(), CS> {
         let there = status.quorum.total_votes;
         if votes < there || (status.quorum.quorate && votes / 2 + 1 > there) {
@@ -215,7 +215,7 @@ impl Server {
     }
 
     pub(super) fn reloaded(&mut self, id: ClientId, is_done: bool) {
-        // The log says what is wrong.
+        // The cause is logged.
         self.answer_late(id, &response(if is_done { Ok(()) } else { Err(CS::InvalidParam) }));
     }
 
@@ -236,7 +236,7 @@ impl Server {
         }
     }
 
-    /// Ends the daemon if all programs that were asked agree.
+    /// Shuts down the daemon if all consulted clients agree.
     pub(super) fn conclude(&mut self) {
         let verdict = self.question.as_ref().and_then(|question| question.verdict(Instant::now()));
         let (Some(may), Some(question)) = (verdict, self.question.take_if(|_| verdict.is_some()))

@@ -1,4 +1,4 @@
-//! A program that is the node's quorum device.
+//! Support for a client acting as the node's quorum device.
 
 use membership_api::{CS, DeviceCall};
 use membership_base::NodeId;
@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::Server;
 
-/// The error for a program. Where the operator has to do something about it, the log says what.
+/// Maps a refusal to a client error, and logs advice if operator action is needed.
 fn refuse(name: &str, refusal: Refusal) -> CS {
     let (why, error) = match refusal {
         Refusal::NotRegistered => return CS::NotExist,
@@ -21,7 +21,7 @@ fn refuse(name: &str, refusal: Refusal) -> CS {
             "corosync.conf has no section quorum.device. Add one with 'external: yes'",
             CS::NotSupported,
         ),
-        // This is what Corosync says of a second device.
+        // Corosync returns the same error for a second device.
         Refusal::NotExternal => (
             "this daemon connects to the witness itself. Stop and disable corosync-qdevice, or leave \
              the witness to it with 'systole quorum device update external=yes'",
@@ -74,7 +74,7 @@ impl Server {
         done.map_err(|refusal| refuse(name, refusal))
     }
 
-    /// Tells all members whether this node has the device's votes, if that has changed.
+    /// Notifies all members when this node gains or loses the device's votes.
     pub(super) fn pass_votes(&mut self) {
         while let Some((ring, vote)) = self.device.poll_vote() {
             info!("{}", Notice::Vote(vote));

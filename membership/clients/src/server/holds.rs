@@ -1,11 +1,12 @@
-//! A process hears of a lost node from its groups first, and from `libquorum` only after that.
+//! Ensures that a process sees a node loss in its groups before it sees it through `libquorum`.
 //!
-//! `dlm_controld` depends on this order, which Corosync keeps too. It stops locking when a group loses a
-//! member, and takes the node from the kernel when quorum reports it gone. The other way round, a request
-//! for a lock has nowhere to go in between: it is lost, or GFS2 has a kernel panic.
+//! `dlm_controld` depends on this order, which Corosync also provides. It suspends locking when a group loses
+//! a member, and removes the node from the kernel when quorum reports it gone. In the opposite order, a lock
+//! request in between has no destination: it is lost, or GFS2 panics the kernel.
 //!
-//! Writing in that order is not enough: these are different connections, and of two that are readable the
-//! program takes the one for quorum first. So the groups' events have to be read before the others are written.
+//! Writing in that order is not enough. The events use different connections, and if both are readable the
+//! client reads the quorum connection first. Quorum events are therefore held until the group events have
+//! been read.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,21 +17,21 @@ use tracing::warn;
 use super::Server;
 use crate::client::Client;
 
-/// How long a process may take to read. After that it is told about quorum anyway.
+/// How long to wait for a process to read its group events before sending the quorum events anyway.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(10);
-/// How often to check: the system does not report that a connection has been read.
+/// Polling interval; the kernel does not signal that a socket has been drained.
 pub(super) const HOLD_CHECK: Duration = Duration::from_millis(1);
 
-/// Events for a connection that tracks quorum, which are not written yet.
+/// Events held back from a connection that tracks quorum.
 pub(super) struct Hold {
     until: Instant,
-    /// The same process's connections to groups, as far as they have not been read since the loss.
+    /// The same process's group connections that have not been drained since the loss.
     unread: Vec<ClientId>,
     pub(super) events: Vec<Arc<Vec<u8>>>,
 }
 
 impl Server {
-    /// A node is lost, and the groups have their events about it. Holds back those about quorum.
+    /// Holds back quorum events after a node loss, once the group events are queued.
     pub(super) fn hold_quorum(&mut self, now: Instant) {
         for (id, tracker) in self.clients.iter().filter(|(_, client)| client.tracks) {
             let mut unread = self.those(|client| client.peer.pid == tracker.peer.pid);
@@ -43,7 +44,7 @@ impl Server {
         }
     }
 
-    /// Passes on what has been held back for long enough.
+    /// Releases the events that no longer need to be held.
     pub(super) fn release_quorum(&mut self, now: Instant) {
         let clients = &mut self.clients;
         self.holds.retain(|id, hold| {

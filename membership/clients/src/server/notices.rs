@@ -1,4 +1,4 @@
-//! What programs are told of members, quorum and keys.
+//! Membership, quorum and key change notifications to clients.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::Server;
 use crate::inbox::Incoming;
 use crate::keys::Map;
 
-/// How often keys and expected votes are compared while somebody wants to be told of changes.
+/// Polling interval for keys and expected votes while any client is subscribed.
 const LOOK: Duration = Duration::from_secs(1);
 
 pub(super) fn ring(ring: RingId) -> Ring {
@@ -48,7 +48,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u32> {
 }
 
 impl Server {
-    /// The programs for which this holds.
+    /// The clients that match the predicate.
     pub(super) fn those(&self, is_one: impl Fn(&crate::client::Client) -> bool) -> Vec<ClientId> {
         let all = self.clients.iter().filter(|(_, client)| is_one(client));
         all.map(|(id, _)| *id).collect()
@@ -70,8 +70,9 @@ impl Server {
         self.view.ring = id;
         let stayed = |node: &&NodeId| together.contains(node) && self.view.members.contains(node);
         let mut left: Vec<NodeId> = before.iter().filter(|node| !stayed(node)).copied().collect();
-        // A verdict may wait for the quorum device until the node is back. `dlm_controld` acts on verdicts,
-        // and sees that it was away only if one event has it both leave and join.
+        // A quorum decision may wait for the quorum device until the node has rejoined. `dlm_controld` acts
+        // on these decisions and only notices the absence if one event lists the node as both left and
+        // joined.
         let is_back = |node: &&NodeId| !before.contains(node) && self.view.members.contains(node);
         left.extend(self.view.left.iter().filter(is_back));
         self.view.left.retain(|node| !left.contains(node));
@@ -104,7 +105,7 @@ impl Server {
 
     pub(super) fn quorum_changed(&mut self, quorate: bool, members: &[NodeId]) {
         self.view.quorate = quorate;
-        // A verdict on the previous members is followed by one on the present ones.
+        // Skip a decision for the previous membership; one for the current membership follows.
         if members != self.view.members {
             return;
         }
@@ -114,19 +115,19 @@ impl Server {
         self.look_soon();
     }
 
-    /// Tells a program what there is.
+    /// Sends the current state to a client.
     pub(super) fn tell_all(&mut self, id: ClientId) {
         for event in [self.nodes_event(&[], &[]), self.quorum_event()] {
             self.tell(&[id], &event);
         }
     }
 
-    /// Keys or the expected votes may have changed.
+    /// Schedules a poll because keys or expected votes may have changed.
     pub(super) fn look_soon(&mut self) {
         self.look_after(Duration::ZERO);
     }
 
-    /// Finds out what has changed, and does so again later: the ring reports only some changes.
+    /// Polls for changes and schedules the next poll, since the ring reports only some changes.
     pub(super) fn look_now(&mut self) {
         self.ask(None);
         self.look_after(LOOK);
@@ -137,11 +138,11 @@ impl Server {
         self.look_at = is_wanted.then(|| Instant::now() + pause);
     }
 
-    /// Asks the ring for its state, for a program or to find out what has changed.
+    /// Requests the ring status, for a client or for change detection.
     pub(super) fn ask(&self, client: Option<ClientId>) {
         let sender = self.sender.clone();
         let answer = move |status| sender.send(Incoming::Status(client, Box::new(status)));
-        // If it has too much to do, the program asks again.
+        // If the ring is overloaded, the client retries.
         if self.ring.wait().status_with(Box::new(answer)).is_err()
             && let Some(id) = client
         {
@@ -149,7 +150,7 @@ impl Server {
         }
     }
 
-    /// All keys, with those about the programs that are connected.
+    /// All keys, including those that describe connected clients.
     pub(super) fn all_keys(&self, status: &Status) -> Map {
         let mut all = self.keys.all(status);
         let mut add = |name: &str, value| all.insert(format!("stats.ipcs.{name}"), value);
@@ -164,7 +165,7 @@ impl Server {
         all
     }
 
-    /// Tells programs what has changed in the ring's state.
+    /// Notifies clients of changes in the ring status.
     pub(super) fn look(&mut self, status: &Status) {
         let expected = status.quorum.expected_votes;
         let before = self.view.expected_votes.replace(expected);

@@ -1,5 +1,4 @@
-//! Single messages, which the ring's thread writes to programs itself, streams, and the order in which a
-//! process hears of a lost node.
+//! Tests for the single-message fast path, streaming, and the order of node loss notifications.
 
 use std::io::Read;
 
@@ -11,14 +10,14 @@ use super::*;
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 
-/// A server that sleeps, without a thread or a ring, and the other ends of its programs' connections.
+/// An idle server without a thread or ring, and the client ends of its connections.
 struct Fixture {
     server: Server,
     programs: Vec<UnixStream>,
 }
 
 impl Fixture {
-    /// So many programs are members of one group, and have read everything.
+    /// Creates `count` clients in one group, with all events drained.
     fn new(count: i32) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let (sender, inbox) = crate::inbox::channel().unwrap();
@@ -36,7 +35,7 @@ impl Fixture {
         fixture
     }
 
-    /// A process makes another connection.
+    /// Opens another connection for a process.
     fn connect(&mut self, pid: i32, library: Library) -> ClientId {
         let (ours, theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
@@ -57,7 +56,7 @@ impl Fixture {
         self.server.clients.get_mut(&id).unwrap().tracks = true;
     }
 
-    /// The programs have read everything, and then the ring loses its other node.
+    /// Drains all clients, then removes the other node from the ring.
     fn lose_a_node(&mut self) {
         self.server.carry_out();
         self.server.flush();
@@ -71,7 +70,7 @@ impl Fixture {
         self.server.flush();
     }
 
-    /// Reads the connection with this index, after the server has checked its holds at this time.
+    /// Lets the server check its holds at `now`, then reads connection `index`.
     fn events(&mut self, index: usize, now: Instant) -> Vec<Event> {
         self.server.release_quorum(now);
         self.server.flush();
@@ -84,7 +83,7 @@ impl Fixture {
         events
     }
 
-    /// What the groups have for the ring, as the ring delivers it.
+    /// The pending group broadcast, as the ring would deliver it.
     fn broadcast(&mut self) -> Delivered {
         let mut effects = std::iter::from_fn(|| self.server.groups.poll_effect());
         let found = effects.find_map(|effect| match effect {
@@ -94,14 +93,14 @@ impl Fixture {
         found.unwrap()
     }
 
-    /// Whether the first program's message was taken without the server's thread.
+    /// Whether the first client's message took the fast path.
     fn passes(&mut self, text: &[u8]) -> bool {
         self.server.groups.send(ClientId(1), text).unwrap();
         let delivered = self.broadcast();
         self.server.pass_at_once(delivered).is_none()
     }
 
-    /// What has arrived at each program.
+    /// The bytes received by each client.
     fn read(&self) -> Vec<Vec<u8>> {
         self.programs.iter().map(read).collect()
     }

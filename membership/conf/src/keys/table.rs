@@ -4,7 +4,7 @@ use super::{Key, Kind, key};
 
 const ANY: Kind = Kind::Number(0, u32::MAX);
 const SOME: Kind = Kind::Number(1, u32::MAX);
-/// Milliseconds, for a partner elsewhere in the network.
+/// Timeout range in milliseconds for a peer outside the cluster network.
 const SOME_SECONDS: Kind = Kind::Number(1000, 600_000);
 const CIPHERS: Kind = Kind::Word(&["none", "aes256", "aes192", "aes128", "3des"]);
 const HASHES: Kind = Kind::Word(&["none", "md5", "sha1", "sha256", "sha384", "sha512"]);
@@ -12,7 +12,7 @@ const PRIORITIES: Kind =
     Kind::Word(&["alert", "crit", "debug", "emerg", "err", "info", "notice", "warning"]);
 const IP_VERSIONS: Kind = Kind::Word(&["ipv4", "ipv6", "ipv4-6", "ipv6-4"]);
 
-/// Why keys have no effect.
+/// Reasons why keys are ignored.
 const OWN_WATCH: &str = "nodes are watched by heartbeats, which adapt to the network";
 const OWN_PACE: &str = "the ring adapts to its members";
 const OWN_LINKS: &str = "links are watched by heartbeats, which adapt to the network";

@@ -1,11 +1,9 @@
-//! The commit token's two rounds, the recovery of the old ring's messages, and the installation of
-//! the new ring.
+//! The commit token's two rounds, recovery of the old ring's messages, and installation of the new ring.
 //!
-//! In the first round each member writes down what it has received of its old ring and accepts no
-//! more of it; in the second round all read that. Members with the same old ring send each other
-//! what some of them missed, as numbered messages of the new ring, so that the new ring's own
-//! mechanisms (requests, `aru`) carry them. A member installs the ring when the token shows that
-//! every member has all of them.
+//! In the first round each member records its old ring state in the token and stops accepting old ring
+//! messages; in the second round all members read these states. Members of the same old ring retransmit the
+//! messages that some of them missed as regular messages of the new ring, which reuses its retransmission
+//! requests and `aru`. A member installs the ring once the token shows that every member has all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +14,8 @@ use crate::neighbours::neighbours;
 use crate::store::Ring;
 use crate::wire::{Commit, CommitMember, Frame, OldRing, Phase, RingId, Token};
 
-/// The distance between ring numbers. The number before a ring's own is for the transitional view;
-/// those after it are free for the layer above, should it announce the same members again.
+/// Step between ring numbers. The number before a ring's is used for its transitional view; the numbers after
+/// it are free for the upper layer to announce the same members again.
 const RING_STEP: u64 = 1024;
 
 pub(crate) struct Forming {
@@ -25,12 +23,12 @@ pub(crate) struct Forming {
     infos: Vec<CommitMember>,
     /// Members that share our old ring, including us.
     pub(crate) came: Vec<NodeId>,
-    /// Messages of the old ring that we still have to send again.
+    /// Old ring messages that we still have to retransmit.
     pub(crate) queue: BTreeSet<u64>,
 }
 
 impl Totem {
-    /// All members agree and we are the representative.
+    /// Starts the commit phase. Called on the representative once all members agree.
     pub(crate) fn begin_commit(&mut self, members: &[NodeId]) {
         let id = RingId { seq: self.ring_seq.saturating_add(RING_STEP), rep: self.me };
         self.note_ring_seq(id.seq);
@@ -95,7 +93,7 @@ impl Totem {
         let ours = (self.settings.incarnation, self.generation);
         let mine = commit.members.iter().find(|m| m.node == self.me);
         let sorted = commit.members.is_sorted_by(|a, b| a.node < b.node);
-        // It rotates like a regular token.
+        // The commit token rotates like a regular token.
         let at = commit.members.iter().position(|m| m.node == self.me).unwrap_or(0);
         let before = commit.members.iter().cycle().nth(at + commit.members.len().max(1) - 1);
         if before.map(|m| m.node) != Some(from) {
@@ -130,7 +128,7 @@ impl Totem {
             .iter()
             .all(|m| m.node == self.me || self.peers.get(&m.node).is_some_and(|p| p.verified));
         let fits = !self.is_kept_out(members.len());
-        // In a large cluster there is always one more: whoever was met since we have agreed joins the next
+        // In a large cluster new nodes keep appearing; those discovered after the agreement join the next
         // ring.
         let candidates = self.gather.candidates();
         let agreed = members.iter().all(|m| candidates.contains(m))
@@ -156,7 +154,7 @@ impl Totem {
             self.enter_recovery(&commit.members);
             self.pass_commit(commit);
         } else if commit.ring.rep == self.me {
-            // The second round is complete: the first token of the new ring.
+            // The second round is complete, so create the new ring's first token.
             self.use_token(Token {
                 ring: commit.ring,
                 token_seq: commit.token_seq,
@@ -166,7 +164,7 @@ impl Totem {
         }
     }
 
-    /// A member of our old ring has different messages than we have.
+    /// Finds a member of our old ring whose messages differ from ours.
     fn find_divergence(&self, infos: &[CommitMember]) -> Option<(NodeId, u64)> {
         let theirs = infos.iter().filter_map(|i| Some((i.node, i.old?)));
         let mut shared = theirs.filter(|(_, old)| old.ring == self.ring.id);
@@ -193,8 +191,8 @@ impl Totem {
         let low = came.iter().map(|(_, o)| o.aru).min().unwrap_or(0);
         let high = came.iter().map(|(_, o)| o.high).max().unwrap_or(0);
         let full = came.iter().map(|(_, o)| o.aru).max().unwrap_or(0);
-        // One member that has all of the first part sends that; the rest is sent by everyone who
-        // has it and has not seen it sent.
+        // One member that has the whole contiguous prefix retransmits it. Later messages are retransmitted by
+        // every member that has them and has not seen them retransmitted.
         let sender = came.iter().find(|(_, o)| o.aru == full).map(|(n, _)| *n);
         let ours = |seq: &u64| sender == Some(self.me) || *seq > full;
         if came.len() > 1 {
@@ -203,7 +201,8 @@ impl Totem {
         }
     }
 
-    /// The ring is complete: deliver what remains of the old one, announce the view, start.
+    /// Installs the recovered ring: delivers the rest of the old ring, announces the view and resumes
+    /// operation.
     pub(crate) fn install(&mut self) {
         let Some(forming) = self.forming.take() else { return };
         assert!(forming.came.contains(&self.me), "we always come along with ourselves");
@@ -266,8 +265,7 @@ impl Totem {
         }
     }
 
-    /// Delivers in order, up to the first message that is missing or not yet safe although it has
-    /// to be.
+    /// Delivers in order, up to the first missing message or safe message that is not yet safe.
     fn drain_regular(&mut self, old: &mut Ring, safe: u64, out: &mut Vec<Delivered>) {
         while let Some(data) = old.get(old.delivered + 1) {
             if data.safe && data.seq > safe {
@@ -280,7 +278,7 @@ impl Totem {
         }
     }
 
-    /// Delivers the rest: after a gap only messages of transitional members, as those of others may
+    /// Delivers the rest. After a gap, only transitional members' messages are delivered, because others may
     /// depend on missing ones.
     fn drain_transitional(&mut self, old: &mut Ring, came: &[NodeId], out: &mut Vec<Delivered>) {
         let mut gap = false;

@@ -1,4 +1,4 @@
-//! Another node list and other time limits while the ring is running.
+//! Changes to the node list and timeouts of a running ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,11 @@ use super::{Reason, Totem};
 use crate::settings::{LinkMode, NodeLinks, Timing};
 use crate::wire::{NODES_MAX, Phase};
 
-/// What can be changed while the ring is running.
+/// The settings that can change at run time.
 #[derive(Clone, Debug)]
 pub struct Configuration {
     /// All nodes, including the local one; at most 256.
     pub nodes: Vec<NodeLinks>,
-    /// Time limits.
     pub timing: Timing,
     /// See `Settings::window`.
     pub window: u32,
@@ -24,14 +23,14 @@ pub struct Configuration {
     pub link_mode: LinkMode,
     /// See `Settings::link_priority`.
     pub link_priority: BTreeMap<u8, u8>,
-    /// Form the ring again even if it has the right members: they agreed on it before they had this
-    /// configuration, so [`RingView::attachments`](crate::RingView) are from before it.
+    /// Re-form the ring even if its members are unchanged, because its
+    /// [`RingView::attachments`](crate::RingView) predate this configuration.
     pub reform: bool,
 }
 
 impl Totem {
-    /// Keeps what is known about the nodes that remain. A ring with a node that is no longer
-    /// configured is replaced by one without it.
+    /// Applies a configuration, keeping the state of the remaining peers. A ring that contains a removed node
+    /// is re-formed without it.
     ///
     /// # Panics
     /// If the local node is not among the nodes, or there are more than 256 nodes.

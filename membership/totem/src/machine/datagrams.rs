@@ -1,5 +1,4 @@
-//! Opens and seals datagrams: from whom their frames are accepted, who handles them, and on which
-//! links frames are sent.
+//! Opens and seals datagrams: sender validation, frame dispatch and link selection.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +11,10 @@ use super::{Effect, Totem};
 use crate::seal::{self, ALL, Header, Opener, Reject};
 use crate::wire::{Frame, Phase};
 
-/// Ring numbers are believed only up to this far ahead of known ones: more than all rings of a
-/// million restarts.
+/// Ring numbers are accepted at most this far ahead of known ones, which exceeds all rings of a million
+/// restarts.
 const RING_SEQ_AHEAD: u64 = 1 << 40;
-/// A frame for so many receivers is sent without allocating memory.
+/// Up to this many receivers, sending a frame does not allocate.
 const FEW: usize = 16;
 
 impl Totem {
@@ -46,7 +45,7 @@ impl Totem {
             self.send(&[from], &Frame::Answer(number));
         }
         if opened.proven {
-            // A datagram that was delayed says what applied to an earlier ring.
+            // A delayed datagram may carry the versions of an earlier ring.
             if opened.latest {
                 self.compare_versions(from, header.versions);
             }
@@ -60,18 +59,17 @@ impl Totem {
                 self.on_proof(from, &header);
                 Ok(())
             }
-            // Frames of a release that we have nothing in common with may be of any form.
+            // Frames from a release with no common version may have any format.
             Err(_) if self.versions.common(header.versions).is_some() => Err(Reject::Frame),
             _ => self.challenge(from, &header),
         }
     }
 
-    /// A datagram from an unknown incarnation: a new one, or a replay of an earlier one. Only the
-    /// former can answer a challenge.
+    /// Challenges an unknown incarnation, which is either new or a replay. Only a new one can answer.
     fn challenge(&mut self, from: NodeId, header: &Header) -> Result<(), Reject> {
         let (now, timing) = (self.now, &self.settings.timing);
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
-        // While the known incarnation is heard, only a later one can have replaced it.
+        // While the known incarnation is alive, only a later one can have replaced it.
         if header.incarnation <= peer.incarnation && peer.is_heard_within(now, timing.suspect) {
             return Err(Reject::Unproven);
         }
@@ -115,7 +113,7 @@ impl Totem {
             Frame::Join(j) => self.on_heard_list(from, &j.heard),
             _ => {}
         }
-        // Nothing but signs of life is accepted before the peer has named our incarnation.
+        // Accept only liveness frames until the peer has echoed our incarnation.
         if !self.peers.get(&from).is_some_and(|p| p.verified) {
             self.tell_soon(from);
             return;
@@ -138,20 +136,21 @@ impl Totem {
         }
     }
 
-    /// Whether a ring may have this number. Without encryption anybody can claim one, and accepted
-    /// numbers are stored on disk.
+    /// Whether a ring number is plausible. Without encryption it can be spoofed, and accepted numbers are
+    /// persisted.
     fn is_plausible(&self, ring_seq: u64) -> bool {
         ring_seq <= self.ring_seq.saturating_add(RING_SEQ_AHEAD)
     }
 
-    /// The known incarnation is still alive, whoever caused our question.
+    /// Handles a challenge answer from the known incarnation, which is still alive regardless of what
+    /// triggered the challenge.
     fn on_needless_answer(&mut self, from: NodeId) {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.challenge = None;
         }
     }
 
-    /// Sends a frame to some nodes, to each over the links that the mode chooses.
+    /// Sends a frame to `targets` over the links that the link mode selects.
     pub(crate) fn send(&mut self, targets: &[NodeId], frame: &Frame) {
         match frame {
             Frame::Data(data) => self.send_bytes(targets, &[&data.head(), &data.body], false),
@@ -159,7 +158,7 @@ impl Totem {
         }
     }
 
-    /// Sends the parts of an encoded frame; `every_link` is for cases in which the links are in doubt.
+    /// Sends the parts of an encoded frame. Set `every_link` when the links' state is uncertain.
     pub(crate) fn send_bytes(&mut self, targets: &[NodeId], frame: &[&[u8]], every_link: bool) {
         let mut ways: SmallVec<[(u8, NodeId); FEW]> = SmallVec::new();
         let mode = self.settings.link_mode;
@@ -185,7 +184,7 @@ impl Totem {
     }
 }
 
-/// Whether `from` was asked for this number.
+/// Whether this challenge number is outstanding for `from`.
 fn peer_awaits(peers: &BTreeMap<NodeId, Peer>, from: NodeId, number: u64) -> bool {
     let challenge = peers.get(&from).and_then(|p| p.challenge.as_ref());
     challenge.is_some_and(|c| c.number == number)

@@ -1,6 +1,6 @@
-//! What the driver has yet to ask for. Messages are sealed only then: so the first ones of a batch are on
-//! their way, and their receivers handle them, while the others are sealed. The token among them is as
-//! well: with a lower counter than theirs, it would count as repeated after a very large batch.
+//! Queue of pending effects. Frames are sealed lazily, when the driver polls them, so that the first messages
+//! of a batch are sent and processed while the rest are being sealed. The token is sealed lazily too: with a
+//! lower counter than the messages, it would be rejected as a replay after a very large batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,14 +37,13 @@ impl Extend<Effect> for Effects {
 }
 
 impl Totem {
-    /// The next effect, in order.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         loop {
             let due = self.first.0.pop_front().or_else(|| self.effects.0.pop_front())?;
             match due {
                 Due::Effect(effect) => return Some(effect),
                 Due::Frame(to, frame) => {
-                    // Its datagrams come before all other effects.
+                    // The frame's datagrams precede all other effects.
                     std::mem::swap(&mut self.effects, &mut self.first);
                     self.send(&to, &frame);
                     std::mem::swap(&mut self.effects, &mut self.first);

@@ -1,9 +1,8 @@
-//! Daemons that have ended while their host goes on: it answers heartbeats by saying that nobody listens
-//! on the port.
+//! Detects daemons that have exited on a running host, which answers heartbeats with "port unreachable".
 //!
-//! Anybody on the network can forge such an answer. So it counts only for a node that has gone silent and
-//! was left out of the ring, as the members have verified, and only if it comes again after the time in
-//! which a daemon is restarted. Hosts give few such answers: after the first ones, one a second.
+//! Such replies can be forged. They therefore count only for a node that the members have already evicted as
+//! silent, and only if they recur after the time a daemon needs to restart. Hosts rate-limit these replies to
+//! one per second after an initial burst.
 
 use std::time::Duration;
 
@@ -12,8 +11,8 @@ use membership_base::NodeId;
 use super::peers::Liveness;
 use super::{Effect, Totem};
 
-/// A daemon that is started again at once listens after this time, on a busy host too. The answer that comes
-/// two seconds after the first one is to count.
+/// Time within which a restarted daemon is listening again, even on a busy host. Just under two seconds, so
+/// that the reply two seconds after the first one counts.
 const RESTART: Duration = Duration::from_millis(1900);
 
 impl Totem {

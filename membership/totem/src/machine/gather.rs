@@ -1,14 +1,14 @@
-//! The gather phase: all nodes that will form the next ring exchange the same two sets.
+//! The gather phase: the nodes of the next ring agree on the same two sets.
 //!
-//! The sets (members, and failed ones) only grow during one gather, so they converge. Each entry
-//! into the phase has a number, the generation; the commit token repeats the generations it is
-//! based on, which distinguishes late joins and commit tokens from current ones.
+//! The sets (members and failed nodes) only grow during one gather, so they converge. Each entry into the
+//! phase has a generation number. The commit token carries the generations it is based on, which
+//! distinguishes stale joins and commit tokens from current ones.
 //!
-//! Up to five nodes send their joins to each other. In a larger cluster they send them to the
-//! representative, which tells all of them what it has learned: so the number of joins grows with that of
-//! the nodes, and not with that of their pairs. If the representative is not in their ring, the first
-//! member of that ring does the same for it. If that does not lead to a ring in time, as the
-//! representative may not be able to hear or reach everybody, joins go to all.
+//! With up to five nodes, joins are sent all-to-all. In a larger cluster they go to the representative, which
+//! broadcasts the merged sets, so the number of joins is linear instead of quadratic in the cluster size. If
+//! the representative is in another ring, the first member of the sender's ring does the same for that ring.
+//! If no ring forms in time, e.g. because the representative lacks full connectivity, joins fall back to
+//! all-to-all.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,11 +20,11 @@ use super::peers::{Liveness, Peer};
 use super::{Effect, Reason, Timers, Totem};
 use crate::wire::{Frame, Join, NODES_MAX, Phase};
 
-/// Up to twice as many nodes send joins at the shortest interval.
+/// Clusters of up to twice this size send joins at the shortest interval.
 const JOINS_OFTEN: u32 = 8;
-/// If they go from everybody to everybody in a large cluster, they are so many times rarer.
+/// Factor by which the join interval grows for all-to-all joins in a large cluster.
 const JOINS_TO_ALL: u32 = 4;
-/// They go to everybody after so many to the representative, and a while longer in a larger cluster.
+/// Joins sent to the representative before falling back to all-to-all; larger clusters wait somewhat longer.
 const JOINS_IN_VAIN: u32 = 4;
 
 struct Seen {
@@ -36,17 +36,17 @@ struct Seen {
 #[derive(Default)]
 pub(crate) struct Gather {
     members: BTreeSet<NodeId>,
-    /// With the incarnation that failed; zero for any.
+    /// Failed nodes with their incarnation; zero matches any.
     failed: BTreeMap<NodeId, Incarnation>,
     joins: BTreeMap<NodeId, Seen>,
-    /// The highest ring number when it began.
+    /// The highest ring number when this gather began.
     ring_seq: u64,
-    /// The representative has not brought the members together in time, so joins go to all of them.
+    /// The representative did not reach consensus in time, so joins go to all members.
     to_all: bool,
-    /// When our first join was sent, and the last one.
+    /// When our first and last joins were sent.
     asked: Option<Instant>,
     sent: Option<Instant>,
-    /// Members that only others hear so far, and how long we wait for a sign of life from them.
+    /// Members known only through other nodes so far, with the deadline for direct contact.
     waiting: BTreeMap<NodeId, Instant>,
 }
 
@@ -56,7 +56,7 @@ impl Gather {
         self.members.iter().filter(|m| !self.failed.contains_key(m)).copied().collect()
     }
 
-    /// The first candidate: it begins the commit phase once all agree.
+    /// The first candidate, which starts the commit phase once all agree.
     pub(crate) fn representative(&self) -> Option<NodeId> {
         self.members.iter().find(|m| !self.failed.contains_key(m)).copied()
     }
@@ -92,8 +92,8 @@ impl Totem {
         self.gather.waiting.values().min().copied()
     }
 
-    /// Drops a ring that is being formed and starts a new agreement. The installed ring stays in
-    /// use as the old ring until another one is installed.
+    /// Abandons any ring being formed and starts a new gather. The installed ring remains the old ring until
+    /// another is installed.
     pub(crate) fn start_gather(&mut self, reason: Reason) {
         if self.phase == Phase::Left {
             return;
@@ -136,16 +136,16 @@ impl Totem {
         self.due_consensus();
     }
 
-    /// Continues to form the same ring after a pause, if the others still wait for this node; returns
-    /// whether it does. Where many nodes share a busy host, one of them is always paused, and no ring would
-    /// ever be completed if each pause made all others start over.
+    /// Resumes forming the same ring after a pause if the others are still waiting for this node, and returns
+    /// whether it did. When many nodes share a busy host, one is always paused, and restarting the gather for
+    /// each pause would livelock.
     pub(crate) fn resume_forming(&mut self, pause: Duration) -> bool {
         let forms = matches!(self.phase, Phase::Gather | Phase::Commit | Phase::Recovery);
         let limit = self.settings.timing.commit.min(self.consensus_time() / 2);
         if self.all_are_neighbours() || !forms || pause > limit {
             return false;
         }
-        // Time in which it did not listen does not count.
+        // Time spent paused does not count.
         for timer in [&mut self.timers.consensus, &mut self.timers.token_loss] {
             *timer = timer.map(|at| at + pause);
         }
@@ -154,14 +154,14 @@ impl Totem {
         true
     }
 
-    /// The more nodes there are, the less often they send joins.
+    /// The join interval, which grows with the cluster size.
     pub(crate) fn join_interval(&self) -> Duration {
         let count = u32::try_from(self.gather.members.len()).unwrap_or(u32::MAX);
         let rarer = if self.gather.to_all { JOINS_TO_ALL } else { 1 };
         self.settings.timing.join * (count / JOINS_OFTEN).max(1) * rarer
     }
 
-    /// How long a member may take to get into contact with one that only others hear.
+    /// Timeout for direct contact with a member known only through other nodes.
     fn meeting_time(&self) -> Duration {
         let pause = self.merge_pause(self.gather.members.len());
         self.settings.timing.suspect.max(self.join_interval() * 4).max(pause / 2)
@@ -173,7 +173,7 @@ impl Totem {
         self.settings.timing.consensus.max(self.join_interval() * 8).max(pause * 2)
     }
 
-    /// There is news: sends a join as soon as the last one is old enough.
+    /// Schedules a join after a change, subject to a minimum interval.
     fn send_join_soon(&mut self) {
         let spacing =
             if self.all_are_neighbours() { Duration::ZERO } else { self.join_interval() / 8 };
@@ -185,9 +185,9 @@ impl Totem {
         }
     }
 
-    /// Whether this node only gets to know the others so far: where many start together, each of them
-    /// would make the joins before it outdated. That ends when all are there, or when one of them has
-    /// waited long enough and sends its join.
+    /// Whether this node is still only discovering peers. When many nodes start together, each new one would
+    /// invalidate all earlier joins. Discovery ends when all nodes are present, or when one times out and
+    /// sends its join.
     pub(crate) fn only_meets_others(&self) -> bool {
         let complete = self.gather.members.len() > self.peers.len();
         let alone = self.gather.joins.is_empty() && !complete;
@@ -218,8 +218,8 @@ impl Totem {
         self.send(&targets, &join);
     }
 
-    /// The first candidate from our ring. If the representative is not in that ring, this one tells the
-    /// others there that the token has stopped: the representative may not be able to do so yet.
+    /// The first candidate from our ring. If the representative is in another ring, this node notifies our
+    /// ring that the token has stopped, which the representative may not be able to do yet.
     fn first_of_ring(&self) -> Option<NodeId> {
         let is_candidate =
             |m: &NodeId| self.gather.includes(*m) && !self.gather.failed.contains_key(m);
@@ -233,15 +233,15 @@ impl Totem {
             || self.gather.representative() == Some(self.me)
     }
 
-    /// Whether the representative has had the time to bring the members together. They may not agree
-    /// on who it is, and then some of them would be given up although all can hear them.
+    /// Whether the representative has run out of time to reach consensus. Members may disagree on who it is,
+    /// and some would then be declared failed despite full connectivity.
     fn is_representative_late(&self) -> bool {
         let pause = self.merge_pause(self.peers.len() + 1);
         let time = self.join_interval() * JOINS_IN_VAIN + pause * 2;
         !self.is_told_by_all() && self.gather.asked.is_some_and(|at| self.now.since(at) >= time)
     }
 
-    /// From now on joins go to all members. Those that do not send any either are given up.
+    /// Falls back to all-to-all joins. Members that still send none are declared failed.
     fn tell_all(&mut self) {
         self.gather.to_all = true;
         self.timers.consensus = Some(self.now + self.consensus_time());
@@ -250,7 +250,7 @@ impl Totem {
     pub(crate) fn on_join(&mut self, from: NodeId, join: Join) {
         self.note_ring_seq(join.ring_seq);
         let Some(peer) = self.peers.get(&from) else { return };
-        // A delayed join refers to a gather that is over.
+        // Ignore a delayed join from a finished gather.
         if peer.left || join.generation <= peer.gathered {
             return;
         }
@@ -267,7 +267,7 @@ impl Totem {
                 if self.defers_merging() || !self.is_reachable_for_ring(from) {
                     return;
                 }
-                // It was left out, and has yet to notice that the others have formed a ring.
+                // The sender was evicted and has not yet noticed the new ring.
                 let outdated = join.failed.iter().any(|(node, _)| self.ring.contains(*node));
                 if outdated && !self.all_are_neighbours() {
                     return;
@@ -277,9 +277,9 @@ impl Totem {
             Phase::Commit | Phase::Recovery => {
                 let Some(forming) = &self.forming else { return };
                 let known = forming.ring.generations.get(&from).copied();
-                // It has given up one of them since it agreed, so it ignores the commit token. In a small
-                // cluster, that is left to the time-out: joins go to all at once there, and two nodes that
-                // have given each other up would make each other start over forever.
+                // The sender has since declared a member failed, so it ignores the commit token. A small
+                // cluster relies on the timeout instead: its joins are all-to-all, and two nodes that
+                // declared each other failed would restart each other's gather forever.
                 let refuses = !self.all_are_neighbours()
                     && join.failed.iter().any(|(node, _)| forming.ring.contains(*node));
                 if known.is_none_or(|g| join.generation < g || join.generation == g && !refuses) {
@@ -317,13 +317,13 @@ impl Totem {
         if changed {
             self.send_join_soon();
         } else if !agrees && self.all_are_neighbours() {
-            // The sender does not know everything we know, perhaps because a join was lost.
+            // The sender's sets are incomplete, perhaps because a join was lost.
             self.timers.join = Some(self.now.min(self.timers.join.unwrap_or(self.now)));
         }
         self.due_consensus();
     }
 
-    /// Merges what the sender of a join knows; true if something was new.
+    /// Merges a join's sets into ours; returns true if ours changed.
     fn merge_sets(&mut self, from: NodeId, join: &Join) -> bool {
         let (me, incarnation) = (self.me, self.settings.incarnation);
         let mut changed = self.gather.members.insert(from);
@@ -342,8 +342,8 @@ impl Totem {
             self.gather.failed.insert(from, theirs);
             return true;
         }
-        // A node from outside may bring others along that members of ours have not met yet, and
-        // those members could be left out instead. The others are taken in once all have met them.
+        // An outside node may list nodes that our members have not contacted yet, which could get those
+        // members evicted instead. Such nodes are admitted once all members have contacted them.
         let vouched = self.all_are_neighbours() || self.ring.contains(from);
         for node in &join.members {
             if self.gather.members.len() >= NODES_MAX || !self.is_configured(*node) {
@@ -362,7 +362,7 @@ impl Totem {
             }
         }
         for (node, incarnation) in &join.failed {
-            // Whether we have met it or not: nobody waits for it, but all have to know the same nodes.
+            // Add the node even without contact: no member waits for it, but all must have the same sets.
             if *node != me && self.is_configured(*node) {
                 self.gather.members.insert(*node);
                 changed |= self.gather.failed.insert(*node, *incarnation).is_none();
@@ -371,29 +371,25 @@ impl Totem {
         changed
     }
 
-    /// Decides who stays out if one node refuses to form a ring with a third one and we hear both.
-    /// True if it is the one that refuses.
+    /// Decides which node to exclude when one node declares a third one failed and we can reach both. Returns
+    /// true if the claimant is excluded.
     ///
-    /// A node that hears nobody gives up all others one by one, and one that loses datagrams may
-    /// give up any; if it were believed, healthy nodes would lose quorum. So the less well
-    /// connected of the two stays out; if they are equal, the one whose heartbeats arrive less
-    /// regularly, then the one that does not hear the other although it is heard, then the one with
-    /// the higher id. All who hear both decide alike, as the sums come from what each node reports
-    /// about itself.
+    /// A node that receives nothing declares all others failed one by one, and a node with packet loss may
+    /// declare any of them failed. Trusting it would cost healthy nodes their quorum. The less connected of
+    /// the two is therefore excluded. Ties go against the node with less regular heartbeats, then the node
+    /// that can send to the other but not receive from it, then the higher id. All nodes that reach both
+    /// decide alike, because the counts come from each node's own reports.
     fn is_claimant_at_fault(&self, claimant: NodeId, third: NodeId) -> bool {
         let known = self.gather.failed.contains_key(&third) || third == self.me;
         let (Some(a), Some(b)) = (self.peers.get(&claimant), self.peers.get(&third)) else {
             return false;
         };
-        // A node that we no longer hear is not defended: it may just not have been silent for long
-        // enough.
-        // Nodes that are not its neighbours have heard it when it was first suspected, and perhaps
-        // not since.
+        // Do not defend a node that is silent for us too; it may just not have timed out yet. Non-neighbours
+        // last received from it when it was first suspected, and perhaps not since.
         let suspect = self.settings.timing.suspect;
         let recent = if self.all_are_neighbours() { suspect / 2 } else { suspect };
         let heard = b.is_connected() && b.is_heard_within(self.now, recent);
-        // A claimant that hears the third node has another reason, or only repeats what it was
-        // told.
+        // A claimant that still receives from the third node has another reason, or is only relaying a claim.
         if known || !heard || self.hears(claimant, third) {
             return false;
         }
@@ -408,14 +404,14 @@ impl Totem {
         }
     }
 
-    /// How many members a node hears, plus how many hear it.
+    /// The number of members a node receives from, plus the number that receive from it.
     fn connections_of(&self, node: NodeId) -> usize {
         let others = || self.gather.members.iter().filter(|m| **m != node);
         others().filter(|m| self.hears(node, **m)).count()
             + others().filter(|m| self.hears(**m, node)).count()
     }
 
-    /// We hear a peer while gathering: if everybody hears it, it will be included.
+    /// Adds a peer seen during gather to the members if all of them can reach it.
     pub(crate) fn consider_member(&mut self, from: NodeId) {
         if self.went_on_without_us(from) {
             return self.start_gather(Reason::Merge(from));
@@ -425,7 +421,7 @@ impl Totem {
             return self.fail(&gone);
         }
         let due = self.peers.get(&from).is_some_and(|p| p.merge_due(self.now));
-        // Where many start, there is always one more, which joins the next ring.
+        // When many nodes start, new ones keep appearing; they join the next ring.
         let open = self.all_are_neighbours() || self.gather.joins.is_empty();
         if open && due && !self.gather.members.contains(&from) && self.is_reachable_for_ring(from) {
             self.gather.members.insert(from);
@@ -434,8 +430,8 @@ impl Totem {
         self.due_consensus();
     }
 
-    /// Whether a node that we have given up, perhaps because it has given us up, has formed a ring since.
-    /// Then it is time to ask for the next one.
+    /// Whether a node that we declared failed, perhaps because it did the same to us, has since formed a
+    /// ring. If so, it is time to request a new one.
     fn went_on_without_us(&self, node: NodeId) -> bool {
         let formed = |p: &Peer| p.phase == Phase::Operational && p.ring.seq > self.gather.ring_seq;
         !self.all_are_neighbours()
@@ -443,12 +439,12 @@ impl Totem {
             && self.peers.get(&node).is_some_and(|p| p.is_connected() && formed(p))
     }
 
-    /// The candidates that have formed a ring without us, as a heartbeat of one of them says, and have not
-    /// taken us in although we have asked for long enough. They do not answer our joins any more.
+    /// Candidates that, according to a heartbeat, have formed a ring without us and have not admitted us in
+    /// time. They no longer answer our joins.
     fn gone_to_another_ring(&self, from: NodeId) -> Vec<NodeId> {
         let time = self.meeting_time() + self.merge_pause(self.gather.members.len());
         let in_vain = self.gather.asked.is_some_and(|at| self.now.since(at) >= time);
-        // A node that has just started waits for them.
+        // A newly started node keeps waiting for them.
         let had_ring = self.ring.id.seq > 0;
         if self.all_are_neighbours() || !in_vain || !had_ring {
             return Vec::new();
@@ -467,7 +463,7 @@ impl Totem {
         node == self.me || self.peers.contains_key(&node)
     }
 
-    /// A peer died, left, or is another process than before.
+    /// Handles a peer that died, left or restarted.
     pub(crate) fn on_peer_gone(&mut self, id: NodeId, reason: Reason) {
         if matches!(reason, Reason::Restarted(_)) {
             self.ring.generations.remove(&id);
@@ -505,7 +501,7 @@ impl Totem {
         let now = self.now;
         if self.timers.start.is_some_and(|at| at <= now) {
             self.timers.start = None;
-            // Nobody has been asked to agree before.
+            // The members have not been asked to agree on this set yet, so restart the timeout.
             self.timers.consensus = self.timers.consensus.map(|_| now + self.consensus_time());
             if !self.all_are_neighbours() {
                 self.timers.join = self.timers.join.map(|_| now);
@@ -567,7 +563,7 @@ impl Totem {
 
     /// If all agree, the member with the lowest id starts the commit phase.
     pub(crate) fn due_consensus(&mut self) {
-        // Comparing what all others have agreed to costs the square of their number, with every datagram.
+        // The comparison is quadratic in the member count and would otherwise run for every datagram.
         if self.phase != Phase::Gather
             || self.gather.representative() != Some(self.me)
             || self.waits_for_start()
@@ -582,8 +578,8 @@ impl Totem {
         }
     }
 
-    /// A starting node waits a moment: alone until it hears anyone, and when the whole cluster
-    /// starts for all nodes, so that they do not join one at a time.
+    /// Whether a starting node should still wait: for any peer while it is alone, and for all nodes when the
+    /// whole cluster starts, so that they do not join one at a time.
     fn waits_for_start(&self) -> bool {
         if self.timers.start.is_none_or(|at| at <= self.now) {
             return false;

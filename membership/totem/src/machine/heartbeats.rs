@@ -1,13 +1,13 @@
-//! To whom heartbeats go, and who is told of a suspicion.
+//! Heartbeat scheduling and propagation of suspicions.
 //!
-//! At every interval a node sends heartbeats to its neighbours in the ring (see
-//! [`crate::neighbours`]), and to as many of the other configured nodes in turn. The former notice a
-//! silence early; the latter get to know what the node hears, on which links, and that it exists.
-//! So the number of heartbeats does not depend on the size of the cluster.
+//! At each interval a node sends heartbeats to its ring neighbours (see [`crate::neighbours`]) and to the
+//! same number of other configured nodes, round-robin. Neighbours detect failures quickly; the other nodes
+//! learn that the sender exists and which peers it reaches on which links. The heartbeat rate is therefore
+//! independent of the cluster size.
 //!
-//! Neighbours whose probes a suspect does not answer tell all others, who probe it as well: it is
-//! left out only once each of them has found it silent. In a cluster of up to five nodes all are neighbours, and all
-//! of this comes to the same as heartbeats from everybody to everybody.
+//! If a suspect does not answer its neighbours' probes, they notify all members, which then probe it too. It
+//! is evicted only after each of them has found it silent. With up to five nodes all are neighbours, so this
+//! is equivalent to all-to-all heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,11 +20,11 @@ use crate::neighbours::{NEIGHBOURS, neighbours};
 use crate::settings::MANY;
 use crate::wire::{Frame, Heard, Heartbeat, Phase};
 
-/// So many nodes that are not neighbours get a heartbeat at each interval.
+/// Number of non-neighbours that get a heartbeat per interval.
 pub(crate) const TURNS: u32 = 4;
-/// Probes before a suspect is given up, where more nodes than its neighbours send them.
+/// Probes before a suspect is declared lost, when non-neighbours also probe.
 const PROBES: u32 = 4;
-/// Suspects get so much more time for each node beyond [`MANY`].
+/// Extra time for suspects, per node beyond [`MANY`].
 const MORE_TIME: Duration = Duration::from_millis(25);
 
 impl Totem {
@@ -33,24 +33,24 @@ impl Totem {
         self.peers.len() <= NEIGHBOURS
     }
 
-    /// How long a suspect may stay silent before it is given up.
+    /// How long a suspect may stay silent before it is declared lost.
     pub(crate) fn confirm(&self) -> Duration {
         self.answer_time().max(self.tolerated().saturating_sub(self.settings.timing.suspect))
     }
 
-    /// How long a pause may be; zero unless pauses are tolerated.
+    /// Maximum tolerated pause; zero unless pauses are tolerated.
     pub(crate) fn tolerated(&self) -> Duration {
         if self.tolerates_pauses { self.settings.timing.tolerated } else { Duration::ZERO }
     }
 
-    /// How long a node that works may take to answer a probe. A change of a large membership gives all of
-    /// its nodes so much to do that some answer late, and leaving these out would be the next change.
+    /// How long a healthy node may take to answer a probe. A membership change in a large cluster loads all
+    /// nodes, and evicting those that answer late would trigger the next change.
     fn answer_time(&self) -> Duration {
         let count = u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX);
         self.settings.timing.confirm + MORE_TIME * count.saturating_sub(MANY)
     }
 
-    /// How long it takes until everybody had its turn to get a heartbeat.
+    /// Duration of one round-robin cycle of heartbeats.
     pub(crate) fn round(&self) -> Duration {
         let others = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
         self.settings.timing.heartbeat * others.div_ceil(TURNS)
@@ -83,7 +83,7 @@ impl Totem {
         self.measure_sizes();
     }
 
-    /// The members among which we have neighbours.
+    /// The member list from which neighbours are chosen.
     fn watched_ring(&self) -> &[NodeId] {
         match (&self.forming, self.phase) {
             (Some(forming), Phase::Commit | Phase::Recovery) => &forming.ring.members,
@@ -91,7 +91,7 @@ impl Totem {
         }
     }
 
-    /// Notes how often a sign of life is to be expected from each peer.
+    /// Updates each peer's expected heartbeat interval.
     pub(crate) fn watch_members(&mut self) {
         let (now, heartbeat) = (self.now, self.settings.timing.heartbeat);
         let (all, round, join) = (self.all_are_neighbours(), self.round(), self.join_interval());
@@ -114,7 +114,7 @@ impl Totem {
         }
     }
 
-    /// Probes the suspects, if it is time.
+    /// Probes the suspects when due.
     pub(crate) fn due_probes(&mut self) {
         let (now, timing) = (self.now, &self.settings.timing);
         if self.timers.probe.is_none_or(|at| at > now) {
@@ -136,7 +136,7 @@ impl Totem {
         suspects.map(|p| p.id).collect()
     }
 
-    /// Tells the other members whom we suspect, once a suspect has not answered our first probes.
+    /// Notifies the other members of suspects that have not answered our first probes.
     fn tell_suspicion(&mut self) {
         if self.all_are_neighbours() || self.phase != Phase::Operational {
             return;
@@ -155,7 +155,7 @@ impl Totem {
         }
     }
 
-    /// A member suspects others: see for ourselves.
+    /// Starts probing the nodes that another member suspects.
     pub(crate) fn on_suspects(&mut self, from: NodeId, suspects: &[NodeId]) {
         if self.phase != Phase::Operational || !self.ring.contains(from) {
             return;
@@ -170,7 +170,7 @@ impl Totem {
                 continue;
             };
             if peer.liveness == Liveness::Alive && !peer.is_heard_within(now, recent) {
-                // It is given up at the same time as by the sender, who does not need to be told.
+                // Use the same deadline as the sender, which needs no notification.
                 peer.suspect(now, confirm / 2);
                 peer.told = true;
                 self.timers.silence = Some(now);
@@ -180,8 +180,8 @@ impl Totem {
         }
     }
 
-    /// Sends an extra heartbeat to a peer soon. In a small cluster all get one, so that they learn
-    /// early whom we hear.
+    /// Schedules an extra heartbeat to a peer. In a small cluster all peers get one, so they learn of
+    /// connectivity changes early.
     pub(crate) fn tell_soon(&mut self, node: NodeId) {
         if self.all_are_neighbours() {
             self.tell.extend(self.peers.keys());
@@ -190,7 +190,7 @@ impl Totem {
         }
     }
 
-    /// Sends a heartbeat to some peers on all links. A probe is to be answered immediately.
+    /// Sends a heartbeat to `targets` on all links. A probe requests an immediate reply.
     pub(crate) fn beat(&mut self, targets: &[NodeId], probe: bool) {
         if !probe {
             self.last_heartbeat = self.now;

@@ -1,7 +1,7 @@
-//! Replacing the cluster's key while the ring is running.
+//! Key rotation on a running ring.
 //!
-//! Every member accepts the new key before any member uses it. For a short time after that the
-//! former key is still accepted, because the members change at slightly different moments.
+//! Every member accepts the new key before any member uses it. The old key is still accepted for a short
+//! grace period, because members switch at slightly different times.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use membership_base::Instant;
 use super::Totem;
 use crate::seal::{self, Header, Keyring, Opened, Reject};
 
-/// How long the former key is accepted: far longer than a message is on its way.
+/// Grace period for the old key; far longer than any datagram is in flight.
 const FORMER_TIME: Duration = Duration::from_secs(10);
 
-/// A step of the change.
+/// A step of the key rotation.
 #[derive(Clone, PartialEq, Eq)]
 pub enum KeyChange {
-    /// Accept this key as well: the content of the new key file.
+    /// Also accept this key (the contents of the new key file).
     Accept(Vec<u8>),
-    /// All members accept the key: use it.
+    /// Start using the new key; all members accept it.
     Use,
-    /// The membership changed before this node knew whether the others use the key. Use it as soon
-    /// as one of them does.
+    /// The membership changed before this node learned whether the others switched. Switch as soon as one of
+    /// them uses the new key.
     Follow,
-    /// The key is not used.
+    /// Discard the new key.
     Forget,
 }
 
@@ -39,7 +39,7 @@ impl std::fmt::Debug for KeyChange {
     }
 }
 
-/// The key that is accepted beside the one in use.
+/// The key accepted in addition to the current one.
 pub(super) struct Spare {
     keyring: Keyring,
     role: Role,
@@ -47,11 +47,11 @@ pub(super) struct Spare {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// It will be used once all members accept it.
+    /// Will be used once all members accept it.
     Next,
-    /// Others may use it already.
+    /// Other members may already use it.
     InDoubt,
-    /// It was used until now; accepted up to this moment.
+    /// The previous key, accepted until this time.
     Former(Instant),
 }
 
@@ -89,7 +89,7 @@ impl Totem {
         self.spare.is_some()
     }
 
-    /// Opens a datagram for which the key in use does not fit.
+    /// Opens a datagram that the current key failed to decrypt.
     pub(super) fn open_with_spare(
         &mut self,
         header: &Header,

@@ -1,9 +1,9 @@
-//! The quality of the links: latency, loss, and the size of datagrams that they take.
+//! Link quality: latency, loss and path MTU.
 //!
-//! Every few heartbeats, one link to one peer is measured in turn: the peer returns a number at once
-//! and on the same link. So the cost does not depend on the size of the cluster, and the values of a
-//! large one are older. These pings are as large as the datagrams for messages; if one gets no answer,
-//! the size is in doubt.
+//! Every few heartbeats, one link to one peer is measured, round-robin, with a ping that the peer answers
+//! immediately on the same link. The cost is thus independent of the cluster size, but measurements in a
+//! large cluster are older. Pings are as large as data datagrams, so a missing reply also triggers a path MTU
+//! check.
 
 use std::time::Duration;
 
@@ -13,20 +13,19 @@ use super::path::PathSize;
 use super::{Effect, Totem};
 use crate::wire::{Frame, PING_HEADER};
 
-/// A link is measured at every so many heartbeats.
+/// Heartbeats between link measurements.
 const MEASURE_EVERY: u64 = 4;
-/// Measurements that the values are averaged over, roughly.
+/// Approximate number of samples in the moving averages.
 const MEMORY: u32 = 8;
-/// So many links are asked at each heartbeat for the size of datagrams that they take, as long as
-/// that is not known.
+/// Maximum number of links probed per heartbeat while their path MTU is unknown.
 const SIZES_AT_ONCE: usize = 4;
 
 /// The quality of one link to one peer.
 #[derive(Default)]
 pub(crate) struct Quality {
-    /// The number that the peer should return, and when it was sent.
+    /// The outstanding ping's number and send time.
     asked: Option<(u64, Instant)>,
-    /// The time for the way there and back.
+    /// Round-trip time.
     pub(crate) latency: Option<Duration>,
     pub(crate) lost_per_mille: u32,
 }
@@ -46,7 +45,7 @@ impl Quality {
 }
 
 impl Totem {
-    /// Measures the next link, if it is time.
+    /// Measures the next link when due.
     pub(crate) fn measure_links(&mut self) {
         self.measured += 1;
         if !self.measured.is_multiple_of(MEASURE_EVERY) {
@@ -68,11 +67,11 @@ impl Totem {
         self.ping(node, link, number, size);
     }
 
-    /// Looks for the largest datagrams that the links take.
+    /// Runs path MTU discovery on the links.
     pub(crate) fn measure_sizes(&mut self) {
         let (now, most) = (self.now, self.settings.datagram);
-        // Long enough for an answer, and short enough to be done before a member is left out because
-        // it does not receive messages.
+        // Long enough for a reply, and short enough to finish before a member is evicted for not receiving
+        // messages.
         let wait = self.settings.timing.suspect / 2;
         let mut pings = Vec::new();
         for peer in self.peers.values_mut().filter(|peer| peer.is_connected()) {
@@ -89,7 +88,7 @@ impl Totem {
         }
     }
 
-    /// Sends a datagram of this size, to be answered.
+    /// Sends a ping of this size.
     fn ping(&mut self, node: NodeId, link: u8, number: u64, size: usize) {
         let padding = vec![0; size.saturating_sub(self.keyring.overhead() + PING_HEADER)];
         let frame = Frame::Ping(number, padding).encode();
@@ -97,7 +96,7 @@ impl Totem {
         self.effects.push_back(Effect::Probe { to: node, link, bytes });
     }
 
-    /// The peer has returned a number.
+    /// Handles a ping reply.
     pub(crate) fn on_pong(&mut self, from: NodeId, link: u8, number: u64) {
         let now = self.now;
         let Some((quality, path)) = self.measured_link(from, link) else { return };
@@ -112,7 +111,7 @@ impl Totem {
         links.iter_mut().find(|l| l.number == link).map(|l| (&mut l.quality, &mut l.path))
     }
 
-    /// The largest datagram that every member receives, whichever link it takes.
+    /// The largest datagram that reaches every member over any link.
     pub(crate) fn datagram(&self) -> usize {
         let most = self.settings.datagram;
         let members = self.ring.members.iter().filter_map(|id| self.peers.get(id));

@@ -1,4 +1,4 @@
-//! When to form one ring with nodes that are in another one, or in none.
+//! Decides when to merge with nodes that are in another ring or in none.
 
 use std::time::Duration;
 
@@ -10,9 +10,8 @@ use crate::wire::Phase;
 
 pub(crate) const MERGE_BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const MERGE_BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// A new ring costs every member a datagram or more to every other one. So after one was formed, its
-/// members accept others only after this time for each pair of them, and those that start together
-/// join it together.
+/// Merge delay per pair of members after a ring has formed. A new ring costs at least one datagram per pair,
+/// and the delay lets nodes that start together join together.
 const MERGE_PAUSE: Duration = Duration::from_millis(1);
 const MERGE_PAUSE_MAX: Duration = Duration::from_secs(2);
 
@@ -26,14 +25,14 @@ impl Totem {
         MERGE_PAUSE.saturating_mul(pairs).min(MERGE_PAUSE_MAX)
     }
 
-    /// A peer is in another ring, or in none: if everybody hears everybody, form one ring.
+    /// Starts a merge with a peer outside our ring if there is full connectivity.
     pub(crate) fn consider_merge(&mut self, from: NodeId) {
         let Some(peer) = self.peers.get(&from) else { return };
         if !peer.is_connected() {
             return;
         }
         if self.ring.contains(from) {
-            // It has continued without us, and we missed its joins.
+            // The peer continued without us, and we missed its joins.
             if peer.phase == Phase::Operational && peer.ring.seq > self.ring.id.seq {
                 self.start_gather(Reason::Asked(from));
             }
@@ -48,23 +47,23 @@ impl Totem {
         }
     }
 
-    /// Whether nodes from outside have to wait, as our ring is new. In a large cluster, a member that has
-    /// not installed it yet would start over from its old ring. If that has lost a node, those from outside
-    /// do not accept the member, and nobody could agree.
+    /// Whether outside nodes must wait because our ring is new. In a large cluster, a member that has not
+    /// installed it yet would restart from its old ring. If that ring lost a node, the outside nodes would
+    /// reject the member and consensus would fail.
     pub(crate) fn defers_merging(&self) -> bool {
         let complete = self.ring.complete || self.ring.members.len() == 1;
         self.now < self.merge_after || !complete && !self.all_are_neighbours()
     }
 
-    /// Whether `node` and its ring can be merged with ours: as far as we know, everybody here hears
-    /// everybody there.
+    /// Whether `node` and its ring can merge with ours: as far as we know, all members of both can reach each
+    /// other.
     pub(crate) fn is_reachable_for_ring(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node).filter(|p| p.is_connected()) else { return false };
         let there = peer.ring_members.iter().filter(|m| **m != node);
         there.chain([&node]).all(|b| self.ring.members.iter().all(|a| self.hear_each_other(*a, *b)))
     }
 
-    /// Whether `a` hears `b` in time on any link, as far as `a` has reported.
+    /// Whether `a` has reported that it receives from `b` on any link.
     pub(crate) fn hears(&self, a: NodeId, b: NodeId) -> bool {
         if a == self.me {
             return self
@@ -85,13 +84,13 @@ impl Totem {
             let other = if a == self.me { b } else { a };
             return self.peers.get(&other).is_some_and(Peer::is_connected);
         }
-        // A node that is unknown to us is only in another node's node list: no ring with it.
+        // Never form a ring with a node that is only in another node's node list.
         let (Some(p), Some(q)) = (self.peers.get(&a), self.peers.get(&b)) else { return false };
         // A member of ours that is itself lost does not prevent a merge.
         !p.is_present() || (p.hears_on_links(b).is_some() && q.hears_on_links(a).is_some())
     }
 
-    /// After a view: nodes that were to be merged and are still missing wait longer each time.
+    /// After a view, backs off merges with nodes that failed to join.
     pub(crate) fn settle_merges(&mut self) {
         let now = self.now;
         for peer in self.peers.values_mut() {

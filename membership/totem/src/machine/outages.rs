@@ -1,5 +1,5 @@
-//! Failures of single links that people should know about: while other links work, nobody notices
-//! anything. What lasts for a moment only is not reported.
+//! Reports failures of single links, which go unnoticed while other links work. Transient failures are not
+//! reported.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
-//! How large a datagram may be so that it arrives on a link, without being fragmented.
+//! Path MTU discovery: the largest datagram that a link delivers without fragmentation.
 //!
-//! Pings of a certain size are answered by a short frame, as in RFC 8899. The configured size is tried
-//! first. If it does not arrive, the largest one that does is searched for. Until a size is known, the
-//! smallest datagrams are used.
+//! Pings of a given size are answered by a short frame, as in RFC 8899. The configured size is tried first;
+//! if it fails, the largest working size is searched for. The minimum size is used until a size is known.
 
 use std::time::Duration;
 
@@ -11,22 +10,21 @@ use membership_base::Instant;
 use crate::seal::OVERHEAD;
 use crate::wire::DATA_HEADER;
 
-/// The smallest datagrams for messages, whatever is measured.
+/// Minimum data datagram size, regardless of measurements.
 pub(super) const DATAGRAM_MIN: usize = 512 + OVERHEAD + 2 * DATA_HEADER;
-/// So many answers in a row have to be missing before a size counts as too large: datagrams of any size
-/// may get lost.
+/// Consecutive lost probes before a size counts as too large, since any datagram can be lost.
 const TRIES: u32 = 6;
-/// How often sizes are tried again that did not arrive.
+/// Interval for retrying sizes that failed.
 const TRY_LARGER: Duration = Duration::from_secs(600);
-/// Set in the numbers of these pings, and in no others.
+/// Flag bit that marks the ping numbers of size probes.
 const SIZED: u64 = 1 << 63;
 
-/// The size of datagrams on one link to one peer.
+/// Path MTU state of one link to one peer.
 #[derive(Default)]
 pub(crate) struct PathSize {
-    /// The largest size that has arrived; 0 before the first one.
+    /// The largest confirmed size; 0 if none.
     fits: usize,
-    /// The smallest size that has not arrived, and since when that is known.
+    /// The smallest failed size, and when it failed.
     fails: Option<(usize, Instant)>,
     asked: Option<Question>,
     count: u64,
@@ -40,25 +38,24 @@ struct Question {
 }
 
 impl PathSize {
-    /// The largest datagram that arrives; `None` before that is known. No larger ones than `most` are
-    /// needed.
+    /// The largest deliverable datagram, capped at `most`; `None` until known.
     pub(crate) fn known(&self, most: usize) -> Option<usize> {
         self.next(most).is_none().then(|| self.usable(most))
     }
 
-    /// The size of datagrams to use.
+    /// The datagram size to use.
     pub(crate) fn usable(&self, most: usize) -> usize {
         self.fits.max(DATAGRAM_MIN).min(most)
     }
 
-    /// A ping of the usable size was not answered.
+    /// Records that a ping of the usable size was not answered.
     pub(crate) fn doubt(&mut self, now: Instant, most: usize) {
         if self.asked.is_none() {
             self.ask(now, self.usable(most));
         }
     }
 
-    /// The number and size of the ping to send now, if any. An answer takes no longer than `wait`.
+    /// The number and size of the ping to send now, if any. `wait` is the reply timeout.
     pub(crate) fn poll(
         &mut self,
         now: Instant,
@@ -86,7 +83,7 @@ impl PathSize {
         Some(self.ask(now, size))
     }
 
-    /// A ping was answered.
+    /// Records a ping reply.
     pub(crate) fn answered(&mut self, number: u64) {
         if let Some(asked) = self.asked.take_if(|asked| asked.number == number) {
             self.fits = asked.size;
@@ -118,7 +115,7 @@ mod tests {
     const MOST: usize = 1472;
     const WAIT: Duration = Duration::from_millis(100);
 
-    /// Asks as long as there is something to ask, on a path that takes datagrams up to `limit`.
+    /// Runs the search to completion on a path that delivers datagrams up to `limit`.
     fn search(path: &mut PathSize, now: &mut Instant, limit: usize) -> usize {
         let mut pings = 0;
         while let Some((number, size)) = path.poll(*now, MOST, WAIT) {

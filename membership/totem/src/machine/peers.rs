@@ -1,8 +1,8 @@
-//! Liveness of peers: silence, suspicion, links.
+//! Peer liveness: silence, suspicion and links.
 //!
-//! Every datagram of a peer is a sign of life. A silent peer becomes *suspect* after a time that
-//! follows the measured spacing of its heartbeats, and is then probed in short intervals; it is
-//! *dead* when it stays silent, and *alive* again with the first sign. Only death touches the ring.
+//! Every datagram from a peer proves liveness. A silent peer becomes *suspect* after a timeout that adapts to
+//! its measured heartbeat intervals, and is then probed frequently. It becomes *dead* if it stays silent, and
+//! *alive* again with its next datagram. Only *dead* changes the ring.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -21,27 +21,27 @@ use crate::seal::Opener;
 use crate::settings::{LinkMode, NodeLinks, Timing};
 use crate::wire::{Heard, Heartbeat, Phase, RingId};
 
-/// Shortest spacing of extra heartbeats.
+/// Minimum interval between extra heartbeats.
 pub(crate) const SOON: Duration = Duration::from_millis(2);
-/// So many signs of life in a row may be missing, where they are rarer than heartbeats.
+/// Consecutive missed heartbeats tolerated from a peer that sends them less often than every interval.
 const MISSED: u32 = 4;
-/// A link that loses as much is left to others, if they lose less than a quarter of that. A healthy
-/// one does not get there by a single loss.
+/// A link with this loss rate is avoided if others have less than a quarter of it. A single loss on a healthy
+/// link stays below it.
 const LOSES_MUCH_PER_MILLE: u32 = 200;
 
-/// Numbers of links.
+/// Link numbers.
 type Links = SmallVec<[u8; 8]>;
 
-/// What is known about a peer.
+/// The failure detector's state for a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// Never heard.
+    /// Nothing has been received from the peer yet.
     Unheard,
-    /// Heard in time.
+    /// Heartbeats arrive on time.
     Alive,
-    /// Silent for longer than its heartbeats' spacing explains; being probed.
+    /// Silent for longer than its heartbeat intervals explain; being probed.
     Suspect,
-    /// Silent for so long that it is left out of the ring.
+    /// Silent for long enough to be evicted from the ring.
     Dead,
 }
 
@@ -51,16 +51,16 @@ pub(crate) struct Link {
     priority: u8,
     last_heard: Option<Instant>,
     pub(crate) up: bool,
-    /// Since when it has been up, or down.
+    /// When the link last went up or down.
     pub(crate) since: Instant,
-    /// Whether its failure was reported, and its return was not.
+    /// Whether a failure was reported without a subsequent recovery.
     pub(crate) failed: bool,
     pub(crate) quality: Quality,
     pub(crate) path: PathSize,
 }
 
 impl Link {
-    /// No datagrams larger than `most` are sent.
+    /// `most` is the maximum datagram size.
     fn status(&self, most: usize, used: bool) -> LinkStatus {
         LinkStatus {
             link: self.number,
@@ -73,7 +73,7 @@ impl Link {
     }
 }
 
-/// A number that a peer was asked to return.
+/// A challenge nonce sent to a peer.
 pub(crate) struct Challenge {
     pub(crate) number: u64,
     pub(crate) first: Instant,
@@ -84,50 +84,50 @@ pub(crate) struct Peer {
     pub(crate) id: NodeId,
     /// In the order of preference.
     pub(crate) links: Vec<Link>,
-    /// The last turn, if links take turns.
+    /// Round-robin position among the links.
     turn: usize,
     pub(crate) opener: Option<Opener>,
-    /// Sent to an incarnation of it that we do not know.
+    /// The outstanding challenge to an unknown incarnation of this peer.
     pub(crate) challenge: Option<Challenge>,
     pub(crate) incarnation: Incarnation,
-    /// It has named our incarnation at least once in its current one.
+    /// The peer's current incarnation has echoed ours at least once.
     pub(crate) verified: bool,
     pub(crate) liveness: Liveness,
-    /// Since when it is suspect or dead.
+    /// When the peer became suspect or dead.
     pub(crate) since: Instant,
-    /// When a suspect is given up, and whether the other members know of the suspicion.
+    /// When a suspect is declared lost, and whether the other members know of the suspicion.
     lost_at: Instant,
     pub(crate) told: bool,
     last_heard: Instant,
-    /// How often we expect a sign of life, and since when.
+    /// The expected heartbeat interval, and since when it applies.
     interval: Duration,
     expected_since: Instant,
     last_beat: Option<Instant>,
     spacing_mean: Duration,
     spacing_deviation: Duration,
-    /// The two longest recent spacings of its heartbeats; they decay.
+    /// The two longest recent heartbeat gaps, decaying over time.
     spacing_peaks: [Duration; 2],
-    /// The nodes that it hears, by id.
+    /// The nodes this peer receives from, by id.
     heard: Vec<Heard>,
     pub(crate) hears_us: bool,
-    /// Bit *n*: it hears us on link *n*.
+    /// Bit *n* is set if the peer receives from us on link *n*.
     pub(crate) hears_us_on: u8,
     pub(crate) phase: Phase,
     pub(crate) ring: RingId,
     pub(crate) ring_members: Vec<NodeId>,
-    /// Its gathers up to this one are over.
+    /// The peer's last finished gather generation.
     pub(crate) gathered: u64,
-    /// It has said farewell in this incarnation.
+    /// The peer's current incarnation has announced its leave.
     pub(crate) left: bool,
-    /// The versions of the protocol that it can use, in its ring if it has one.
+    /// The peer's protocol versions, restricted to its ring's if it has one.
     pub(crate) versions: Versions,
-    /// It has none of them in common with us: when it was last heard.
+    /// If the peer has no version in common with us, when it was last seen.
     pub(crate) incompatible: Option<Instant>,
     pub(crate) merge_after: Instant,
     pub(crate) merge_backoff: Duration,
-    /// Since when its host says that nobody listens on the port, without a sign of life in between.
+    /// Start of the current uninterrupted series of "port unreachable" replies.
     pub(crate) closed_since: Option<Instant>,
-    /// Its daemon has ended, and the layers above know that.
+    /// The peer's daemon has exited, and this was reported to the upper layers.
     pub(crate) ended: bool,
 }
 
@@ -225,8 +225,8 @@ impl Peer {
         smallvec![used[self.turn % used.len()]]
     }
 
-    /// Of the links that work both ways, else of those that work towards us, what `mode` says; all if
-    /// in doubt. They are in the order of preference.
+    /// Applies `mode` to the links that work both ways, or else to those that work towards us; uses all links
+    /// if none is known to work. The result is in order of preference.
     fn used_links(&self, mode: LinkMode) -> Links {
         if self.is_in_doubt() {
             return self.links().collect();
@@ -249,7 +249,7 @@ impl Peer {
         self.hears_us && self.hears_us_on >> link & 1 != 0
     }
 
-    /// On which links it hears another node, as far as it has reported; `None` if it does not.
+    /// The links on which this peer reports receiving from `node`; `None` if it does not.
     pub(crate) fn hears_on_links(&self, node: NodeId) -> Option<u8> {
         let at = self.heard.binary_search_by_key(&node, |heard| heard.node).ok()?;
         Some(self.heard[at].links)
@@ -261,7 +261,7 @@ impl Peer {
             && matches!(self.liveness, Liveness::Alive | Liveness::Suspect)
     }
 
-    /// Whose heartbeats arrive less regularly: `Greater` if ours do by an eighth.
+    /// Compares heartbeat regularity: `Greater` if this peer's gaps are longer by an eighth.
     pub(crate) fn compare_spacing(&self, other: &Peer) -> Ordering {
         let (ours, theirs) = (self.spacing_mean, other.spacing_mean);
         if ours > theirs + theirs / 8 {
@@ -277,7 +277,7 @@ impl Peer {
         self.is_present() && now.since(self.last_heard) < time
     }
 
-    /// Heard, hearing us, and authentic.
+    /// Whether the peer is authenticated and reachable in both directions.
     pub(crate) fn is_connected(&self) -> bool {
         self.is_present() && self.verified && self.hears_us
     }
@@ -296,17 +296,17 @@ impl Peer {
         if self.is_neighbour(timing) { usual } else { usual.max(self.interval * MISSED) }
     }
 
-    /// Whether its heartbeats come at every interval, and not just in turn.
+    /// Whether this peer sends us a heartbeat at every interval, not just round-robin.
     fn is_neighbour(&self, timing: &Timing) -> bool {
         self.interval <= timing.heartbeat
     }
 
-    /// When it becomes a suspect if nothing is heard of it.
+    /// When the peer becomes a suspect if it stays silent.
     fn silent_at(&self, timing: &Timing) -> Instant {
         self.last_heard.max(self.expected_since) + self.suspect_after(timing)
     }
 
-    /// From now on signs of life are expected at this interval.
+    /// Sets the expected heartbeat interval.
     pub(crate) fn expect_every(&mut self, interval: Duration, now: Instant) {
         if interval < self.interval {
             self.expected_since = now;
@@ -315,7 +315,7 @@ impl Peer {
         self.interval = interval;
     }
 
-    /// It is given up after `patience`, unless it is heard.
+    /// Marks the peer as suspect; it is declared lost after `patience` unless it responds.
     pub(crate) fn suspect(&mut self, now: Instant, patience: Duration) {
         self.liveness = Liveness::Suspect;
         self.since = now;
@@ -323,13 +323,13 @@ impl Peer {
         self.told = false;
     }
 
-    /// A new ring gives everybody much to do: silence counts only from `from` on.
+    /// Ignores silence before `from`, because a new ring puts all members under load.
     pub(crate) fn excuse_until(&mut self, from: Instant) {
         self.expected_since = self.expected_since.max(from);
     }
 
-    /// Measures the spacing of its heartbeats. If it is not a neighbour, `others` share the turns,
-    /// and the spacing is converted to that of a neighbour, so that the two can be compared.
+    /// Measures the peer's heartbeat gaps. A non-neighbour rotates its heartbeats among `others` nodes, so
+    /// its gaps are scaled to be comparable with a neighbour's.
     fn measure(&mut self, now: Instant, interval: Duration, others: u32) {
         let Some(last) = self.last_beat.replace(now) else { return };
         let gap = now.since(last) * TURNS / others.max(TURNS);
@@ -363,7 +363,7 @@ impl Peer {
 }
 
 impl Totem {
-    /// Signs of life only defer it, so it need not be computed with every datagram.
+    /// Incoming datagrams only postpone this deadline, so it need not be recomputed for each.
     fn silence_deadline(&self) -> Option<Instant> {
         let timing = &self.settings.timing;
         let deadline = |p: &Peer| match p.liveness {
@@ -381,7 +381,7 @@ impl Totem {
         }
         let ids: Vec<NodeId> = self.peers.keys().copied().collect();
         ids.into_iter().for_each(|id| self.check_silence(id));
-        // At the latest with the next heartbeat, as intervals and the spacing change.
+        // Recheck by the next heartbeat, because intervals and measured gaps change.
         self.timers.silence = self.silence_deadline().into_iter().chain(next).min();
     }
 
@@ -424,8 +424,8 @@ impl Totem {
         }
     }
 
-    /// After a pause of our own, nobody's silence counts. If this node goes on to form a ring, that of
-    /// nodes that it has given up for this ring does: others have not heard them either.
+    /// Resets all peers' silence after a local pause. If this node resumes forming a ring, nodes already
+    /// declared failed for it are not reset, because the others found them silent too.
     pub(crate) fn forgive_peers(&mut self, resumes: bool) {
         for peer in self.peers.values_mut() {
             (peer.closed_since, peer.last_beat) = (None, None);
@@ -485,7 +485,7 @@ impl Totem {
         }
     }
 
-    /// Notes which nodes a peer hears.
+    /// Records which nodes a peer receives from.
     pub(crate) fn on_heard_list(&mut self, from: NodeId, heard: &[Heard]) {
         let (me, incarnation) = (self.me, self.settings.incarnation);
         let Some(peer) = self.peers.get_mut(&from) else { return };
@@ -506,7 +506,7 @@ impl Totem {
             self.beat_on(link, &[from], false);
         }
         let now = self.now;
-        // In another ring it has other neighbours.
+        // A peer in another ring has different neighbours.
         let regular = self.all_are_neighbours() || beat.ring == self.ring.id;
         let others = self.peers.len() - NEIGHBOURS.min(self.peers.len());
         let others = u32::try_from(others).unwrap_or(u32::MAX);

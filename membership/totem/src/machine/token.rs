@@ -1,16 +1,16 @@
 //! The operational ring: the token, messages, delivery, and holding the token when idle.
 //!
-//! On each visit of the token: answer requests, number and send new messages as flow control
-//! allows, request missing ones, note how far we have received (`aru`), pass it on. Part of a large
-//! batch is sent after the token was passed on, so that the next member can start; therefore a
-//! message counts as missing only if it was numbered before the token's previous visit.
+//! On each token visit a member serves retransmission requests, numbers and sends new messages as flow
+//! control allows, requests missing ones, updates `aru` and forwards the token. Part of a large batch is sent
+//! after the token so that the next member can start. A message therefore counts as missing only if it was
+//! numbered before the token's previous visit.
 //!
-//! Once all members have everything, the token rests at the representative until somebody has
-//! something to send: briefly at first, so that messages in quick succession need one rotation each
-//! and not as many as fit between them, and for long when nothing has followed.
+//! Once all members have all messages, the representative holds the token until a member has something to
+//! send. The hold is brief at first, so that messages in quick succession cost one rotation each instead of
+//! continuous rotation, and long once the ring stays idle.
 //!
-//! A rotation of a large ring costs as much as a message to all, whether it carries one or none. So there
-//! the token rests after each one that flow control has not limited, and the next one carries more.
+//! In a large ring, even an empty rotation costs as much as a broadcast. The token is therefore held after
+//! every rotation that flow control did not limit, so the next one carries more.
 
 use membership_base::{Delivered, NodeId};
 use std::sync::Arc;
@@ -26,15 +26,15 @@ const BEFORE_TOKEN_MIN: usize = 4;
 /// A member that has something to send requests the token again after this time.
 const WAKE_AGAIN: Duration = Duration::from_millis(5);
 const RETRANSMIT_DOUBLINGS: u32 = 4;
-/// The longest brief rest. It also delays how a member notices that it has missed the last message.
+/// Maximum brief hold. A hold also delays a member's detection of a missed final message.
 const REST_MAX: Duration = Duration::from_millis(2);
-/// Members send the token again if its rotation and its rest take too long. A brief rest takes at most
-/// this part of the time that the rotation leaves, so nobody has to be told of it.
+/// Members retransmit the token if rotation plus hold take too long. A brief hold uses at most this fraction
+/// of the remaining slack, so it need not be announced.
 const REST_PART: u32 = 4;
-/// The waits for the token suit rings of this size; from twice this size on, a ring is large.
+/// Token timeouts are tuned for rings of this size. A ring of twice this size or more counts as large.
 const USUAL_MEMBERS: usize = 8;
-/// The token of a large ring rests for so many times the duration of a rotation, but ends its rest well
-/// before members would send it again.
+/// A large ring holds the token for this many rotation times, but releases it well before members would
+/// retransmit it.
 const LARGE_REST: u32 = 2;
 /// Messages may be numbered this many windows ahead of what every member has received.
 const OUTSTANDING_WINDOWS: u64 = 4;
@@ -56,14 +56,14 @@ impl Totem {
             .map_or_else(Vec::new, |r| r.members.iter().filter(|m| **m != me).copied().collect())
     }
 
-    /// How many times longer the token is awaited than in a small ring.
+    /// Token timeout multiplier relative to a small ring.
     fn scale(&self) -> u32 {
         let members = if self.phase == Phase::Operational { self.ring.members.len() } else { 0 };
         u32::try_from(members / USUAL_MEMBERS).unwrap_or(u32::MAX).max(1)
     }
 
-    /// How long a member waits before it first sends the token again. That has to cover a rotation, as it
-    /// usually learns of the token's arrival only when that is back.
+    /// Delay before the first token retransmission. It must cover a rotation, because a member usually learns
+    /// that the token arrived only when it returns.
     fn token_wait(&self) -> Duration {
         let Timing { token_retransmit: usual, token: limit, .. } = self.settings.timing;
         (usual * self.scale()).min(limit / 4).max(usual)
@@ -110,7 +110,7 @@ impl Totem {
         ring.token_seq = token.token_seq;
         let visit = self.now;
         if let Some(passed) = self.passed_at.take() {
-            // The representative holds the token of an idle ring, so short times count more.
+            // The representative holds the token of an idle ring, so weight short samples more.
             let (now, before) = (visit.since(passed), self.rotation);
             self.rotation = Some(before.map_or(now, |b| now.min((b * 31 + now) / 32)));
         }
@@ -139,7 +139,7 @@ impl Totem {
             && self.phase == Phase::Operational;
         self.idle_visits =
             if complete && new == 0 { self.idle_visits.saturating_add(1) } else { 0 };
-        // Whoever had to stop because of flow control has sent at least this much, and has more.
+        // A member limited by flow control has sent at least this many frames and has more queued.
         let share = u64::from(self.share(members).min(self.settings.visit));
         let timing = &self.settings.timing;
         let rotation = self.rotation.unwrap_or_default();
@@ -165,7 +165,7 @@ impl Totem {
         }
     }
 
-    /// One visit of the token.
+    /// Processes one token visit.
     pub(crate) fn use_token(&mut self, mut token: Token) {
         let answered = self.answer_requests(&mut token);
         self.ask_for_missing(&mut token);
@@ -181,7 +181,7 @@ impl Totem {
         let others: Arc<[NodeId]> = self.others().into();
         let late = if batch.len() <= BEFORE_TOKEN_MIN { 0 } else { batch.len() / 2 };
         let after = batch.split_off(batch.len() - late);
-        // It takes a while to seal a large batch. This node has it already, and can use that time.
+        // Sealing a large batch takes time, so deliver it locally first.
         if late > 0 && self.phase == Phase::Operational {
             self.deliver_ready();
         }
@@ -267,7 +267,7 @@ impl Totem {
         batch
     }
 
-    /// What each member may always send: two that always have something would take all of the window.
+    /// Each member's guaranteed share of the window. Without it, two busy senders would starve the rest.
     fn share(&self, members: usize) -> u32 {
         let members = u32::try_from(members).unwrap_or(u32::MAX);
         (self.settings.window / members.max(1)).max(1)
@@ -295,7 +295,7 @@ impl Totem {
             token.aru = ours;
             token.aru_setter = if ours == token.seq { NOBODY } else { me };
         }
-        // What was reported at two visits in a row was not lowered by anyone in between.
+        // A value seen on two consecutive visits was not lowered by any member in between.
         if let Some(before) = ring.passed_aru {
             ring.safe = ring.safe.max(before.min(token.aru));
         }
@@ -316,7 +316,7 @@ impl Totem {
         }
     }
 
-    /// A member whose `aru` does not advance although messages are sent again receives no data.
+    /// Detects a member that receives no data: its `aru` does not advance despite retransmissions.
     fn watch_aru(&mut self, token: &Token) {
         let setter = token.aru_setter;
         if token.aru == token.seq || setter == NOBODY || setter == self.me {
@@ -333,7 +333,7 @@ impl Totem {
         }
     }
 
-    /// Another member has different messages under the same numbers.
+    /// Handles a member that has different messages under the same sequence numbers.
     pub(crate) fn diverged(&mut self, with: NodeId, seq: u64) {
         self.effects.push_back(Effect::Diverged { with, seq });
         self.ring.disown(self.me);
@@ -393,7 +393,7 @@ impl Totem {
         self.effects.extend(out.into_iter().map(Effect::Deliver));
     }
 
-    /// A ring of one: everything is in order and safe immediately.
+    /// In a single-node ring, every message is ordered and safe immediately.
     pub(crate) fn pump_alone(&mut self) {
         let room = self.body_max();
         while let Some((body, safe)) = self.outbox.next_body(room) {
@@ -405,7 +405,7 @@ impl Totem {
         }
     }
 
-    /// There is something to send.
+    /// Called when there are new messages to send.
     pub(crate) fn work_arrived(&mut self) {
         if self.phase != Phase::Operational {
             return;
@@ -415,7 +415,7 @@ impl Totem {
         } else if self.held.is_some() {
             self.idle_visits = 0;
             if self.outbox.len_bytes() < self.body_max() {
-                // With the next timeout, which is due: what else the driver has to submit comes along.
+                // Defer to an immediate timeout, so that the driver's other submissions join the batch.
                 self.timers.hold = Some(self.now);
             } else {
                 self.release_token();
@@ -436,7 +436,7 @@ impl Totem {
     pub(crate) fn on_wake(&mut self, ring: RingId) {
         if self.phase == Phase::Operational && ring == self.ring.id {
             self.idle_visits = 0;
-            // The token may be on its way here, and have left the sender before it had anything.
+            // The token may be in flight to us, having left the sender before it had work.
             self.wanted = true;
             self.release_token();
         }
@@ -477,7 +477,7 @@ impl Totem {
     fn retransmit(&mut self) {
         let Some(mut sent) = self.unconfirmed.take() else { return };
         if sent.at <= self.now {
-            // The best link may be the cause: the second and later attempts use all.
+            // The preferred link may be at fault, so later attempts use all links.
             self.send_bytes(&[sent.to], &[&sent.bytes], sent.tries > 0);
             sent.tries += 1;
             self.resent_tokens += 1;

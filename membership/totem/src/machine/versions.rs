@@ -1,9 +1,8 @@
-//! Which peers have a version of the protocol in common with us.
+//! Protocol version negotiation with peers.
 //!
-//! Every datagram names the versions that its sender can use. A member names only those that all
-//! members of its ring have, so a node that cannot talk to all of them stays out of the ring instead
-//! of splitting it. Two nodes without a common version ignore what they send each other, and report
-//! it: neither delays the other's ring.
+//! Every datagram lists the sender's supported versions. A ring member lists only the versions common to its
+//! ring, so a node incompatible with any member stays out instead of splitting the ring. Two nodes without a
+//! common version ignore and report each other; neither delays the other's ring.
 
 use membership_base::{NodeId, Versions};
 
@@ -12,7 +11,7 @@ use super::{Effect, Reason, Totem};
 use crate::wire::CommitMember;
 
 impl Totem {
-    /// A peer names the versions that it can use: notes whether it can be in a ring with us.
+    /// Records a peer's versions and whether it can share a ring with us.
     pub(super) fn compare_versions(&mut self, from: NodeId, theirs: Versions) {
         let (now, ours) = (self.now, self.versions);
         let Some(peer) = self.peers.get_mut(&from) else { return };
@@ -32,8 +31,8 @@ impl Totem {
         }
     }
 
-    /// A starting node that hears a ring uses only what that ring does. Otherwise it could join
-    /// another node first that the ring keeps out.
+    /// Restricts a starting node to the versions of any ring it sees. Otherwise it could first join a node
+    /// that the ring excludes.
     pub(super) fn follow_rings(&mut self) {
         if self.ring.id.seq > 0 {
             return;
@@ -50,9 +49,9 @@ impl Totem {
         known.into_iter().for_each(|(id, versions)| self.compare_versions(id, versions));
     }
 
-    /// Whether this node has to wait because it has started with the wrong release: it hears at
-    /// least as many nodes that it cannot form a ring with as `members` of the ring that it could
-    /// form. Without them it might have quorum, as one of two nodes, and would have them fenced.
+    /// Whether this node must wait because it started with an incompatible release: it sees at least as many
+    /// incompatible nodes as the `members` of the ring it could form. Otherwise it might become quorate, e.g.
+    /// with `two_node`, and fence them.
     pub(super) fn is_kept_out(&self, members: usize) -> bool {
         let recent = self.settings.timing.suspect_max + self.round() * 4;
         let others = self.peers.values().filter_map(|peer| peer.incompatible);
@@ -60,11 +59,11 @@ impl Totem {
         self.ring.id.seq == 0 && count >= members
     }
 
-    /// The versions that all members of a new ring have.
+    /// The versions common to all members of a new ring.
     pub(super) fn common_versions(&self, members: &[CommitMember]) -> Versions {
         let mut all = members.iter().map(|member| member.versions);
         let common = all.try_fold(self.settings.versions, Versions::common);
-        // There is one, as every two members have one.
+        // Version ranges that overlap pairwise have a common version.
         common.unwrap_or(self.settings.versions)
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes that have to wait for a processor.
+//! Tests with CPU-starved nodes.
 
 use membership_base::NodeId;
 use membership_totem::Phase;
@@ -6,7 +6,7 @@ use membership_totem::Phase;
 use crate::formed;
 use crate::world::{Host, World, ms};
 
-/// If each of them had to hear from all others, they would be busy with that alone, and never agree.
+/// With all-to-all joins, processing them would saturate the nodes and they would never agree.
 #[test]
 fn many_nodes_on_a_slow_host_form_one_ring_and_hold_it() {
     let mut world = World::new(1, 64);
@@ -29,7 +29,7 @@ fn many_nodes_on_a_slow_host_form_one_ring_and_hold_it() {
     world.check();
 }
 
-/// On a busy host, there is always one that has to wait for a processor.
+/// On a busy host, some node is always waiting for the CPU.
 #[test]
 fn nodes_that_are_paused_one_after_the_other_form_one_ring() {
     for seed in 0..20 {
@@ -48,8 +48,9 @@ fn nodes_that_are_paused_one_after_the_other_form_one_ring() {
     }
 }
 
-/// The others give it up and agree without it. It finds what they sent before that, and would wait for
-/// its own commit token. In some runs, only others have noticed before the pause that node 5 is lost.
+/// The others declare the representative lost and agree without it. It then reads their earlier messages and
+/// would wait for its own commit token. In some runs, only other nodes detected the loss of node 5 before the
+/// pause.
 #[test]
 fn a_representative_that_was_paused_too_long_notices_that_the_others_went_on() {
     for seed in 0..25 {

@@ -24,7 +24,7 @@ fn disturb(mut world: World, seed: u64, count: u32) -> World {
     world.delay = (ms(0), Duration::from_micros(100 + rng.below(20_000)));
     for step in 0..rng.below(120) {
         let id = NodeId(1 + rng.below(u64::from(count)) as u32);
-        // Members need not agree on that.
+        // Members need not agree on this setting.
         if seed % 3 == 2 {
             world.input(id, Input::ToleratePauses(step % 8 != 7));
         }
@@ -77,7 +77,7 @@ fn disturb(mut world: World, seed: u64, count: u32) -> World {
     world
 }
 
-/// Somebody on the path without the key cannot make two members deliver different things.
+/// An on-path attacker without the key cannot make two members deliver different messages.
 #[test]
 fn chaos_with_an_attacker_on_the_path() {
     let mut rejected = 0;

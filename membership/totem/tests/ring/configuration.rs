@@ -1,4 +1,4 @@
-//! Nodes and the key are changed while the ring works.
+//! Node list and key changes on a running ring.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use membership_totem::{Configuration, Guarantee, Input, KeyChange, LinkMode, Nod
 use crate::ids;
 use crate::world::{World, ms};
 
-/// Gives all of these nodes another node list.
+/// Applies a new node list on the nodes in `at`.
 fn configure(world: &mut World, at: &[NodeId], nodes: &[NodeId]) {
     configure_and_reform(world, at, nodes, false);
 }
@@ -37,7 +37,7 @@ fn a_node_is_added_and_removed_while_the_ring_works() {
     three.iter().for_each(|id| world.start(*id));
     configure(&mut world, &three, &three);
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&three)));
-    // It runs, and nobody knows it.
+    // Node 4 runs but is in no other node's list.
     world.start(NodeId(4));
     world.run_for(ms(1000));
     assert!(world.is_one_ring(&three) && !world.is_one_ring(&four));
@@ -46,12 +46,12 @@ fn a_node_is_added_and_removed_while_the_ring_works() {
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&four)));
     let view = world.view(NodeId(1)).unwrap();
     assert!(view.id > before && view.transitional_members == three, "the others stay together");
-    // Its members agreed on this ring before they had their configuration.
+    // The members agreed on this ring before they had the new configuration.
     let before = view.id;
     configure_and_reform(&mut world, &four, &four, true);
     assert!(world.run_until(ms(500), |w| w.view(NodeId(1)).is_some_and(|view| view.id > before)));
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&four)));
-    // It is removed although it still runs.
+    // Node 4 is removed while still running.
     configure(&mut world, &three, &three);
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&three)));
     three.iter().for_each(|id| world.submit(*id, Guarantee::Safe, 100));
@@ -73,7 +73,7 @@ fn the_key_is_replaced_without_losing_a_message_or_the_ring() {
             for id in &all {
                 world.input(*id, Input::Key(KeyChange::Accept(key.to_vec())));
             }
-            // One of them does not learn whether the others use the key, and follows them.
+            // One node does not learn whether the others switched keys, and follows them.
             let last = *world.rng.next_u64().to_le_bytes().first().unwrap() as usize % all.len();
             for (at, id) in all.iter().enumerate() {
                 let change = if at == last { KeyChange::Follow } else { KeyChange::Use };
@@ -82,7 +82,7 @@ fn the_key_is_replaced_without_losing_a_message_or_the_ring() {
                 let pause = world.rng.between(ms(0), ms(20));
                 world.run_for(pause);
             }
-            // Longer than the former key is accepted.
+            // Longer than the old key's grace period.
             world.run_for(Duration::from_secs(12));
         }
         assert_eq!(world.view(NodeId(2)).unwrap().ring, ring, "seed {seed}: the same ring");

@@ -1,4 +1,4 @@
-//! Connections that work only between some nodes, only in one direction, or only now and then.
+//! Partial, one-way and intermittent connectivity.
 
 use membership_base::NodeId;
 
@@ -21,8 +21,8 @@ fn half_broken_connections_settle() {
     world.check();
 }
 
-/// After failures each waits longer before it tries again. Two that answered at their own times
-/// only could miss each other for ever.
+/// Nodes back off after failures. Two that only answered during their own attempts could miss each other
+/// forever.
 #[test]
 fn a_node_answers_a_join_while_it_waits_with_its_own() {
     for seed in 0..20 {
@@ -30,7 +30,7 @@ fn a_node_answers_a_join_while_it_waits_with_its_own() {
         world.partition(&[NodeId(1)], &[NodeId(2)]);
         world.run_for(ms(1_000));
         world.cut.clear();
-        // The first one hears heartbeats and tries in vain, ever less often.
+        // Node 1 receives heartbeats, and its merge attempts fail with growing backoff.
         world.only_heartbeats = Some(NodeId(2));
         let in_vain = world.rng.between(ms(20_000), ms(30_000));
         world.run_for(in_vain);
@@ -43,8 +43,7 @@ fn a_node_answers_a_join_while_it_waits_with_its_own() {
     }
 }
 
-/// Each of the two gives up the other one at the same time, and some of the others believe the first
-/// one, some the second.
+/// The two nodes declare each other failed at the same time, and the others may side with either.
 #[test]
 fn two_nodes_that_do_not_hear_each_other_do_not_divide_the_others() {
     for seed in 0..10 {
@@ -63,7 +62,7 @@ fn two_nodes_that_do_not_hear_each_other_do_not_divide_the_others() {
     }
 }
 
-/// The others hear it well, so it takes them a round of consensus or two to give it up.
+/// The others receive from the node normally, so evicting it takes one or two consensus rounds.
 #[test]
 fn a_node_that_cannot_hear_is_left_out() {
     for seed in 0..20 {
@@ -77,8 +76,7 @@ fn a_node_that_cannot_hear_is_left_out() {
     }
 }
 
-/// Breaks the connections of one node. True if the others stay in one ring, all of them, all the
-/// time.
+/// Breaks one node's connections. Returns true if all other nodes stay in one ring throughout.
 fn others_stay_together(seed: u64, count: u32, break_it: fn(&mut World, NodeId)) -> bool {
     let mut world = formed(seed, count);
     world.run_for(ms(500 + 13 * seed));
@@ -94,7 +92,7 @@ fn others_stay_together(seed: u64, count: u32, break_it: fn(&mut World, NodeId))
     rest.iter().all(|id| world.log(*id).iter().all(|(_, entry)| together(entry)))
 }
 
-/// Nothing reaches it, or nothing of it reaches anybody.
+/// The node either receives nothing or can send nothing.
 fn only_one_is_left_out(seed: u64, count: u32, break_it: fn(&mut World, NodeId)) {
     let together = others_stay_together(seed, count, break_it);
     assert!(together, "seed {seed}, {count} nodes");
@@ -130,8 +128,8 @@ fn a_mute_node_takes_nobody_with_it() {
     }
 }
 
-/// It hears that they have formed a ring without it. Until it has one of its own, it does not know that it
-/// has lost quorum.
+/// The node sees that the others formed a ring without it. It only learns that it lost quorum once it forms
+/// its own.
 #[test]
 fn a_mute_node_soon_has_a_ring_of_its_own() {
     for seed in 0..10 {
@@ -145,8 +143,8 @@ fn a_mute_node_soon_has_a_ring_of_its_own() {
     }
 }
 
-/// Known weakness: such a node may be left out, be heard again at once, and join with its own
-/// outdated list of lost nodes. In about one of 400 runs the others believe it and part for a moment.
+/// Known weakness: such a node may be evicted, reappear immediately and join with a stale list of failed
+/// nodes. In about one run in 400 the others accept that list and split briefly.
 #[test]
 fn a_node_that_loses_a_third_hardly_ever_takes_others_with_it() {
     let runs = (0..200).flat_map(|seed| [(seed, 3), (seed, 5)]);

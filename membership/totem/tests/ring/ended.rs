@@ -1,4 +1,4 @@
-//! What follows when a host says that nobody listens on the port of the ring.
+//! Handling of "port unreachable" replies for the ring's port.
 
 use membership_base::NodeId;
 use membership_totem::Input;
@@ -16,7 +16,7 @@ fn formed() -> World {
     world
 }
 
-/// For this long, node 1 is told every 100 ms that nobody listens on node 2.
+/// Reports node 2's port as closed to node 1 every 100 ms for `time_ms`.
 fn deny(world: &mut World, time_ms: u64) {
     for _ in 0..time_ms / 100 {
         world.input(ONE, Input::PortClosed(TWO));

@@ -1,4 +1,4 @@
-//! How members share a busy ring.
+//! Flow control and fairness on a busy ring.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn a_member_gets_its_turn_while_two_others_always_have_something_to_send() {
     world.start_all();
     let all = world.up();
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&all)));
-    // Until the sizes of datagrams are known.
+    // Wait for path MTU discovery.
     world.run_for(ms(1000));
     for id in [NodeId(1), NodeId(2)] {
         world.submit(id, Guarantee::Agreed, 4 << 20);
@@ -41,7 +41,7 @@ fn messages_in_quick_succession_cost_one_rotation_of_the_token_each_time() {
     world.start_all();
     let all = world.up();
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&all)));
-    // Until the sizes of datagrams are known.
+    // Wait for path MTU discovery.
     world.run_for(ms(3000));
     for sender in all {
         let before = world.sent;
@@ -51,7 +51,7 @@ fn messages_in_quick_succession_cost_one_rotation_of_the_token_each_time() {
             world.run_for(ms(1));
             assert_eq!(world.log(sender).len(), delivered + 5, "it does not wait");
         }
-        // Two with the messages, three with the token, one that asks for it, and some heartbeats.
+        // Two data datagrams, three for the token, one token request, and some heartbeats.
         let each = (world.sent - before) / 100;
         assert!(each < 8, "{each} datagrams each time that {sender} sends");
     }
@@ -59,7 +59,7 @@ fn messages_in_quick_succession_cost_one_rotation_of_the_token_each_time() {
     world.check_own_delivered();
 }
 
-/// The token rests after each message, and only its next rotation shows who has missed that.
+/// The token is held after each message, and only its next rotation reveals a missed one.
 #[test]
 fn a_lost_message_is_sent_again_soon_even_if_a_lost_token_is_not() {
     let mut world = World::new(3, 3);
@@ -80,7 +80,7 @@ fn a_lost_message_is_sent_again_soon_even_if_a_lost_token_is_not() {
     world.check_own_delivered();
 }
 
-/// As after a change of the membership, when every node has something to say, but none of them much.
+/// Models the load after a membership change, when every node sends a little.
 #[test]
 fn the_token_of_a_large_ring_is_sent_once_and_rests_between_rotations() {
     let mut world = World::new(4, 32);
@@ -95,7 +95,7 @@ fn the_token_of_a_large_ring_is_sent_once_and_rests_between_rotations() {
             world.run_for(ms(5));
         }
     };
-    // Rotations, and how often any member has sent the token again.
+    // Counts rotations and token retransmissions by any member.
     let counts = |world: &World| {
         let status = |id: &NodeId| world.nodes[id].machine.as_ref().unwrap().status();
         (status(&all[0]).tokens / 32, all.iter().map(|id| status(id).resent_tokens).sum::<u64>())

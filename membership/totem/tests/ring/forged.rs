@@ -1,4 +1,4 @@
-//! Datagrams that no member has sent now: captured earlier, made up, or damaged.
+//! Replayed, forged and corrupted datagrams.
 
 use membership_base::NodeId;
 use membership_totem::{Input, NodeLinks, Settings, Totem};
@@ -6,7 +6,7 @@ use membership_totem::{Input, NodeLinks, Settings, Totem};
 use crate::world::{Attacker, World, ms};
 use crate::{formed, ids};
 
-/// A node's datagrams of a time when its clock was far ahead, sent again after it was set right.
+/// Replays datagrams captured while a node's clock was far ahead, after the clock was corrected.
 #[test]
 fn captured_datagrams_of_a_high_incarnation_lock_nobody_out() {
     let mut world = World::new(17, 3);
@@ -42,7 +42,7 @@ fn captured_datagrams_of_a_high_incarnation_lock_nobody_out() {
     world.check();
 }
 
-/// Without encryption anybody can send this.
+/// Without encryption, any host can send this.
 #[test]
 fn a_spoofed_ring_number_is_not_believed() {
     let mut world = formed(18, 3);
@@ -76,7 +76,7 @@ proptest::proptest! {
         let mut other = Totem::new(settings, now);
         machine.handle(now, membership_totem::Input::Start);
         other.handle(now, membership_totem::Input::Start);
-        // They get to know each other, so that the frame is what it is about.
+        // Complete the handshake first, so that the test exercises the frame itself.
         let mut header = Vec::new();
         for _ in 0..6 {
             for bytes in sent(&mut other) {

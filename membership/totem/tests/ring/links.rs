@@ -6,26 +6,26 @@ use membership_totem::{Guarantee, LinkMode};
 use crate::ids;
 use crate::world::{Entry, World, ms};
 
-/// A route that begins to lose large datagrams: heartbeats pass, messages do not. What was sent already
-/// cannot be made smaller, but everything after it is.
+/// A route starts dropping large datagrams: heartbeats pass but messages do not. Frames already sent cannot
+/// shrink, but later ones do.
 #[test]
 fn a_node_that_gets_no_large_datagrams_is_left_out_until_smaller_ones_are_sent() {
     let mut world = World::new(15, 3);
     world.tune = |s| s.timing.token = ms(1000);
     world.start_all();
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&ids(1..=3))));
-    // Until the sizes are known.
+    // Wait for path MTU discovery.
     world.run_for(ms(500));
     world.black_hole = Some((NodeId(3), 700));
     world.submit(NodeId(1), Guarantee::Agreed, 1000);
     assert!(world.run_until(ms(3000), |w| w.is_one_ring(&ids(1..=2))));
     assert!(world.run_until(ms(10_000), |w| w.is_one_ring(&ids(1..=3))), "it is back");
-    // With this short token timeout it may be back before the new size is known.
+    // With this short token timeout, the node may rejoin before the new size is known.
     world.run_for(ms(1000));
     large_messages_arrive(&mut world);
 }
 
-/// Messages much larger than a datagram reach all three nodes, and no new ring is formed for that.
+/// Asserts that messages much larger than a datagram reach all three nodes without a new ring.
 fn large_messages_arrive(world: &mut World) {
     let before = world.view(NodeId(1)).unwrap().id;
     let count = |w: &World| {

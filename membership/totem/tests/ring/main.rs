@@ -1,4 +1,4 @@
-//! The ring's promises under loss, delay, partitions, pauses, crashes and restarts.
+//! Tests the ring's guarantees under loss, delay, partitions, pauses, crashes and restarts.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, reason = "seeds and traces")]
@@ -110,7 +110,7 @@ fn many_nodes_lose_one_as_fast_as_three_do() {
         world.crash(NodeId(5));
         let rest = world.up();
         assert!(world.run_until(limit, |w| w.is_one_ring(&rest)), "{count} nodes");
-        // The first members collect what the others know.
+        // Crash the lowest members, which aggregate the others' joins.
         world.run_for(ms(3000));
         ids(1..=2).into_iter().for_each(|id| world.crash(id));
         let rest = world.up();
@@ -118,8 +118,8 @@ fn many_nodes_lose_one_as_fast_as_three_do() {
     }
 }
 
-/// Its neighbours notice first, and start over without it. The others start over with it, and give it up
-/// later.
+/// The lost node's neighbours notice first and restart without it. The others restart with it and declare it
+/// lost later.
 #[test]
 fn many_nodes_that_start_lose_one_before_they_have_a_ring() {
     for seed in 0..10 {
@@ -139,14 +139,14 @@ fn many_nodes_that_start_lose_one_before_they_have_a_ring() {
     }
 }
 
-/// Each of them pays for eight heartbeats at every interval, and for its part of the token's way.
+/// Each node sends eight heartbeats per interval, plus its share of the token traffic.
 fn check_cost_of_watching(counts: &[u32]) {
     for &count in counts {
         let mut world = World::new(u64::from(count), count);
         world.start_all();
         let all = world.up();
         assert!(world.run_until(ms(4000), |w| w.is_one_ring(&all)), "{count} nodes form one ring");
-        // Until the sizes of datagrams are known.
+        // Wait for path MTU discovery.
         world.run_for(ms(3000));
         let (before, view) = (world.sent, world.view(NodeId(1)).unwrap().id);
         world.run_for(ms(2000));
@@ -176,8 +176,8 @@ fn a_leaving_node_is_out_at_once() {
     assert!(world.run_until(ms(100), |w| w.is_one_ring(&ids(1..=3))));
 }
 
-/// It will be the representative, but does not reach all of them yet. The token has stopped for all as
-/// soon as it has for one.
+/// The new node will be the representative but cannot reach all members yet. Once the token stops for one
+/// member, it has stopped for all.
 #[test]
 fn the_members_take_in_a_node_with_a_lower_id_together() {
     for seed in 0..10 {
@@ -310,8 +310,8 @@ fn a_node_that_the_others_left_out_during_its_pause_returns_in_a_new_view() {
     }
 }
 
-/// The paused one finds a join that says that it was given up, so both are alone at first. Between two
-/// nodes, datagrams most often keep their order.
+/// The paused node receives a join that declares it failed, so both start alone. Datagrams between two nodes
+/// usually stay in order.
 #[test]
 fn two_nodes_without_the_others_are_one_ring_soon_after_a_pause() {
     for (seed, count) in (0..10).flat_map(|seed| [(seed, 3), (seed, 9)]) {
@@ -335,7 +335,7 @@ fn two_nodes_without_the_others_are_one_ring_soon_after_a_pause() {
     }
 }
 
-/// One of them, or all.
+/// Pauses one node, or all.
 #[test]
 fn a_pause_that_nobody_has_acted_on_disturbs_nobody() {
     for (seed, count) in (0..30).flat_map(|seed| [(seed, 3), (seed, 9)]) {
@@ -360,7 +360,7 @@ fn a_pause_that_nobody_has_acted_on_disturbs_nobody() {
     }
 }
 
-/// The time that the others need to continue without a node that is silent.
+/// The time the others need to continue without a silent node.
 fn time_without(world: &mut World, node: NodeId) -> Duration {
     let begin = world.now;
     world.pause(node, ms(1500));
@@ -388,7 +388,7 @@ fn only_repeated_pauses_make_the_others_patient() {
     assert!(after_three > usual + ms(100), "{after_three:?} after several");
 }
 
-/// Its clock was set back, and it has lost what it kept of its earlier starts.
+/// The node's clock was set back and its persistent state was lost.
 #[test]
 fn a_node_with_a_lower_incarnation_gets_in_once_the_other_one_is_silent() {
     let mut world = World::new(16, 3);

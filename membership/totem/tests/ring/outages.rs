@@ -1,4 +1,4 @@
-//! Which failures of single links are reported.
+//! Reporting of single-link failures.
 
 use membership_base::NodeId;
 

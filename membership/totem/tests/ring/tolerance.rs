@@ -26,7 +26,7 @@ fn isolate(world: &mut World, node: NodeId) {
     world.partition(&left, &right);
 }
 
-/// Nobody loses anybody if `fault` silences a node for so long.
+/// Asserts that no member is evicted when `fault` silences a node for the given time.
 fn check_tolerated(fault: fn(&mut World, NodeId, Duration)) {
     for (seed, count) in (0..6).flat_map(|seed| SIZES.map(|count| (seed, count))) {
         let (mut world, all) = (tolerant(seed, count), ids(1..=count));
@@ -74,7 +74,7 @@ fn pauses_may_overlap() {
     });
 }
 
-/// Watchdogs rely on it.
+/// Watchdogs rely on this.
 #[test]
 fn pauses_do_not_keep_a_node_from_noticing_that_it_is_cut_off() {
     let mut world = tolerant(1, 3);

@@ -1,4 +1,4 @@
-//! Members whose releases know different versions of the protocol.
+//! Members with different protocol versions.
 
 use membership_base::{NodeId, Versions};
 use membership_totem::Guarantee;

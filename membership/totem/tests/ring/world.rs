@@ -1,5 +1,5 @@
-//! A whole cluster in one process: machines, a bad network, pauses, crashes, and the checkers of
-//! what the ring promises. One seed, one run.
+//! A whole cluster in one process: state machines, a faulty network, pauses, crashes, and checkers for the
+//! ring's guarantees. The seed determines the run.
 #![allow(missing_docs, unreachable_pub)]
 
 mod host;
@@ -14,7 +14,7 @@ use membership_totem::{
 
 pub use host::Host;
 
-/// A node never has so many views in a second, whatever happens.
+/// Upper bound on views per node per second, under any faults.
 const RINGS_MAX: usize = 100;
 
 pub fn ms(value: u64) -> Duration {
@@ -31,7 +31,7 @@ pub enum Entry {
 pub struct Node {
     pub machine: Option<Totem>,
     pub incarnation: u64,
-    /// Instead of one more.
+    /// Overrides the next incarnation, which is otherwise incremented.
     pub next_incarnation: Option<u64>,
     persisted: u64,
     paused_until: Option<Instant>,
@@ -45,14 +45,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// When its machine wants to be called.
+    /// The state machine's next timeout.
     fn due(&self) -> Option<Instant> {
         self.machine.as_ref().and(self.timeout)
     }
 }
 
-/// Somebody on the path without the key: sees every datagram, and holds back, redirects, repeats,
-/// duplicates and corrupts as it likes.
+/// An on-path attacker without the key, which sees every datagram and can delay, redirect, replay, duplicate
+/// or corrupt it.
 #[derive(Default)]
 pub struct Attacker {
     pub per_mille: u64,
@@ -62,7 +62,7 @@ pub struct Attacker {
 impl Attacker {
     const CAPTURED: usize = 400;
 
-    /// Looks at a datagram, and may corrupt it. Some: a captured one is to be sent after this time.
+    /// Inspects and possibly corrupts a datagram. Returns a delay if a captured one should be sent later.
     fn act(
         &mut self,
         rng: &mut Rng,
@@ -85,7 +85,7 @@ impl Attacker {
                 bytes[at] ^= 1 << rng.below(8);
                 None
             }
-            // The datagram itself, at once or later, most often to somebody else.
+            // Resend this datagram, now or later, usually to another node.
             1 | 2 => {
                 self.captured.push((NodeId(1 + rng.below(nodes) as u32), link, bytes.to_vec()));
                 let last = self.captured.len() - 1;
@@ -97,7 +97,7 @@ impl Attacker {
         }
     }
 
-    /// What to send, and where to: the last that it decided on, or anything.
+    /// Picks a datagram and destination: the most recently chosen one, or a random one.
     fn pick(&mut self, rng: &mut Rng, nodes: u64) -> (NodeId, u8, Vec<u8>) {
         let at = if rng.chance(500) { 0 } else { rng.below(self.captured.len() as u64) as usize };
         let (to, link, bytes) = self.captured[at].clone();
@@ -111,40 +111,40 @@ pub struct World {
     pub rng: Rng,
     pub nodes: BTreeMap<NodeId, Node>,
     wire: BTreeMap<(Instant, u64), (NodeId, u8, Vec<u8>)>,
-    /// All nodes run on this one.
+    /// If set, all nodes share this host.
     pub host: Option<Host>,
     packets: u64,
     /// Effects other than datagrams.
     events: u64,
     pub sent: u64,
-    /// Data frames by link; not encrypted.
+    /// Data frames per link; only counted without encryption.
     pub messages_on: [u64; 8],
-    /// Joins that were sent; not encrypted.
+    /// Joins sent; only counted without encryption.
     pub joins: u64,
     pub loss_per_mille: u64,
     pub delay: (Duration, Duration),
-    /// Nothing passes from the first to the second on this link.
+    /// Blocked paths: sender, receiver and link.
     pub cut: BTreeSet<(NodeId, NodeId, u8)>,
     /// Datagrams above this size never reach this node.
     pub black_hole: Option<(NodeId, usize)>,
-    /// This link loses as much.
+    /// A lossy link and its loss rate.
     pub lossy_link: Option<(u8, u64)>,
-    /// Nothing but heartbeats reaches this node; not encrypted.
+    /// Only heartbeats reach this node; requires encryption to be off.
     pub only_heartbeats: Option<NodeId>,
-    /// This node loses as much of what it sends and of what it is sent.
+    /// A node and its loss rate in both directions.
     pub lossy: Option<(NodeId, u64)>,
     pub encrypted: bool,
     pub attacker: Option<Attacker>,
     /// Some nodes are not in the node list of others.
     pub strangers: bool,
-    /// What is sent to a paused node is still under way when it goes on, so it cannot discard that.
+    /// Datagrams sent to a paused node are still in flight when it resumes, so it cannot discard them.
     pub arrives_late: bool,
-    /// Datagrams that a machine refused, and orders that it found to differ.
+    /// Counts of rejected datagrams and detected divergences.
     pub rejected: u64,
     pub diverged: u64,
-    /// Which node has reported the end of whose daemon.
+    /// Reported daemon exits: reporter and peer.
     pub ended: Vec<(NodeId, NodeId)>,
-    /// Which node has reported which link to which node as failed (`true`) or working again.
+    /// Reported link outages: reporter, peer, link, and `true` for failed or `false` for recovered.
     pub outages: Vec<(NodeId, NodeId, u8, bool)>,
     last_heartbeat: BTreeMap<NodeId, (NodeId, u8, Vec<u8>)>,
     spoofed: u8,
@@ -301,7 +301,7 @@ impl World {
                 Effect::Rejected { .. } if self.attacker.is_some() || self.spoofed > 0 => {
                     self.rejected += 1;
                 }
-                // Its own earlier incarnation's datagrams may still be under way.
+                // Datagrams from an earlier incarnation may still be in flight.
                 Effect::Rejected { reject: Reject::Unproven, .. } => self.rejected += 1,
                 Effect::Rejected { reject: Reject::Sender, .. } if self.strangers => {
                     self.rejected += 1;
@@ -378,11 +378,11 @@ impl World {
         self.attacker.as_ref().map(|a| a.captured.clone()).unwrap_or_default()
     }
 
-    /// A heartbeat of `from` as it would send it, but for the ring's number. Not encrypted.
+    /// Forges a heartbeat from `from` with another ring number. Requires encryption to be off.
     pub fn spoof_heartbeat(&mut self, to: NodeId, from: NodeId, ring_seq: u64) {
         let (_, _, mut bytes) = self.last_heartbeat.get(&from).cloned().unwrap();
-        // The counter is a little ahead of what was seen; the ring's number is after receiver, link,
-        // kind, three bytes and the generation.
+        // Advance the counter slightly. The ring number follows the receiver, link, kind, three bytes and the
+        // generation.
         let counter = u64::from_le_bytes(bytes[26..34].try_into().unwrap()) + 100;
         bytes[26..34].copy_from_slice(&counter.to_le_bytes());
         self.spoofed += 1;
@@ -409,8 +409,7 @@ impl World {
         self.now = end;
     }
 
-    /// Runs until `done` holds, which has to follow from effects; false if it does not within
-    /// `limit`.
+    /// Runs until `done` holds, which is checked after effects; returns false if `limit` expires first.
     pub fn run_until(&mut self, limit: Duration, mut done: impl FnMut(&World) -> bool) -> bool {
         let end = self.now + limit;
         while !done(self) {
@@ -460,7 +459,7 @@ impl World {
         true
     }
 
-    /// Has the machine look at its timers.
+    /// Fires the state machine's timers.
     fn call(&mut self, id: NodeId) {
         let now = self.now;
         if let Some(machine) = &mut self.nodes.get_mut(&id).unwrap().machine {
@@ -481,14 +480,14 @@ impl World {
         })
     }
 
-    /// All of `ids` are operational in one and the same ring that has exactly them.
+    /// Whether `ids` are all operational in one ring with exactly these members.
     pub fn is_one_ring(&self, ids: &[NodeId]) -> bool {
         let Some(ring) = ids.first().and_then(|id| self.view(*id)).map(|view| view.ring) else {
             return false;
         };
         let in_ring = |id| self.view(id).is_some_and(|v| v.ring == ring && v.members == ids);
         let machine = |id| self.nodes[id].machine.as_ref().unwrap();
-        // In this order, as a machine's status costs more than its view.
+        // Check views first, because the status is more expensive.
         ids.iter().all(|id| in_ring(*id))
             && ids.iter().all(|id| machine(id).status().phase == Phase::Operational)
     }
@@ -497,7 +496,7 @@ impl World {
         self.nodes.iter().filter(|(_, n)| n.machine.is_some()).map(|(id, _)| *id).collect()
     }
 
-    /// All that must hold whatever happened.
+    /// Checks the invariants that hold under any faults.
     pub fn check(&self) {
         for (id, node) in &self.nodes {
             node.logs.values().for_each(|log| check_pace(*id, log));
@@ -518,8 +517,8 @@ impl World {
         self.check_safe(&processes);
     }
 
-    /// What must hold in the end, when nothing is under way: every message that a surviving process
-    /// submitted was delivered to it, and once.
+    /// Checks, once nothing is in flight, that every surviving process received each of its own messages
+    /// exactly once.
     pub fn check_own_delivered(&self) {
         for (id, node) in self.nodes.iter().filter(|(_, n)| n.machine.is_some()) {
             let sent = node.submitted.get(&node.incarnation).cloned().unwrap_or_default();
@@ -534,7 +533,7 @@ impl World {
         }
     }
 
-    /// A safe message delivered in a view reaches every member of it that lives on.
+    /// A safe message delivered in a view reaches every surviving member of that view.
     fn check_safe(&self, processes: &[Process]) {
         for process in processes {
             for section in process.sections.iter().filter(|s| !s.view.transitional) {
@@ -560,7 +559,7 @@ impl World {
     }
 }
 
-/// Nodes that keep each other busy install thousands of rings.
+/// Detects livelock, in which nodes install thousands of rings.
 fn check_pace(node: NodeId, log: &[(Instant, Entry)]) {
     let views = log.iter().filter(|(_, entry)| matches!(entry, Entry::View(_)));
     let times: Vec<Instant> = views.map(|(at, _)| *at).collect();
@@ -577,7 +576,7 @@ struct Section {
     messages: Vec<Message>,
 }
 
-/// One process from start to end, cut into views.
+/// The history of one process, split into views.
 struct Process {
     node: NodeId,
     incarnation: u64,

@@ -1,5 +1,4 @@
-//! Carries out the effects of the ring's machine: sends its datagrams, and reports views and
-//! messages.
+//! Executes Totem's effects: sends datagrams and reports views and messages.
 
 use std::time::Duration;
 
@@ -195,7 +194,7 @@ impl Driver {
         self.align_at = aligns.then(realtime::now);
     }
 
-    /// A quorate partition acts by the configuration that is in force in it.
+    /// Confirms the effective configuration if the partition is quorate.
     fn confirm_if_quorate(&mut self) {
         if !self.views.quorum().is_quorate() {
             return;
@@ -206,7 +205,7 @@ impl Driver {
         }
     }
 
-    /// Reports what is not held back.
+    /// Reports the events that are not held back.
     pub(super) fn pass(&mut self) {
         while let Some(report) = self.views.poll() {
             (self.sink)(match report {

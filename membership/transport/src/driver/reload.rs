@@ -1,8 +1,7 @@
-//! Changing the configuration while the ring is running.
+//! Configuration changes on a running ring.
 //!
-//! Files are read, names resolved and sockets opened on a thread of their own; the ring's thread
-//! only takes the result. When all members adopt it is decided by
-//! [`Agreement`](membership_conf::agreement::Agreement).
+//! File I/O, name resolution and opening sockets happen on a separate thread; the ring thread only takes the
+//! result. [`Agreement`](membership_conf::agreement::Agreement) decides when all members adopt it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
@@ -28,39 +27,39 @@ use crate::keyfile::{self, Key};
 use crate::shared::{Event, Reload};
 use crate::socket::LinkSocket;
 
-/// How often to look whether files are in place.
+/// Polling interval while files are being installed.
 const LOOK: Duration = Duration::from_millis(5);
-/// The largest configuration file that is passed on to the members.
+/// Maximum size of a configuration file distributed to the members.
 const TEXT_MAX: usize = 1 << 20;
 
 /// Receives the changes that all members have made, or why nothing was changed.
 pub(crate) type Answer = Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>;
 
-/// The files as they are now, and what that changes.
+/// The current files and the changes they imply.
 pub(crate) struct Read {
     config: Config,
-    /// The new key, if it is another one.
+    /// The new key, if it changed.
     key: Option<Key>,
     changes: Vec<Change>,
-    /// What all nodes must have in common.
+    /// The cluster-wide settings.
     settings: membership_conf::Settings,
 }
 
-/// A configuration that this node can adopt at any moment.
+/// A fully prepared configuration that this node can adopt immediately.
 pub(crate) struct Candidate {
     read: Read,
     places: Places,
     unresolved: Vec<Unresolved>,
     /// Sockets for new links and addresses.
     sockets: Vec<LinkSocket>,
-    /// Files that are to replace the current ones.
+    /// Staged replacements for the current files.
     new_files: Vec<NewFile>,
-    /// This is the configuration of a partition with quorum.
+    /// The configuration comes from a quorate partition.
     aligns: bool,
     generation: u64,
 }
 
-/// A file next to the one that it may replace; removed if it does not.
+/// A staged file next to its target; removed unless it is renamed into place.
 struct NewFile {
     new: PathBuf,
     replaces: PathBuf,
@@ -71,7 +70,7 @@ impl NewFile {
         let mut name = replaces.as_os_str().to_owned();
         name.push(".new");
         let file = NewFile { new: name.into(), replaces: replaces.to_owned() };
-        // One that is left over may have another mode.
+        // A leftover file may have different permissions.
         let _ = std::fs::remove_file(&file.new);
         let write = || {
             let mut options = OpenOptions::new();
@@ -96,24 +95,24 @@ impl NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
-        // It is gone if it has replaced the other one.
+        // The file no longer exists if it was renamed into place.
         let _ = std::fs::remove_file(&self.new);
     }
 }
 
-/// What is needed to prepare a candidate.
+/// The context needed to prepare a candidate.
 struct Reader {
     file: PathBuf,
     me: NodeId,
     running: Config,
     key: Option<Key>,
     bound: BTreeSet<(u8, SocketAddr)>,
-    /// The files of the last change are being put in place, or removed.
+    /// The previous change's files are being installed or removed.
     replacing: Arc<AtomicBool>,
 }
 
 impl Reader {
-    /// Reads the files, or takes what is given in their place.
+    /// Reads the files, unless their contents are supplied.
     fn read(&self, text: Option<&str>, key: Option<Key>) -> Result<Read, String> {
         while self.replacing.load(Ordering::Acquire) {
             thread::sleep(LOOK);
@@ -181,7 +180,7 @@ impl Reader {
         Ok(Candidate { read, places, unresolved, sockets, new_files, aligns, generation })
     }
 
-    /// A file that is about to be replaced must not have changes that nobody has loaded.
+    /// Fails if a file about to be replaced has edits that were never loaded.
     fn expect_no_pending_changes(&self) -> Result<(), String> {
         let there = self.read(None, self.key.clone())?.config.shared_settings();
         let pending = differences(&self.running.shared_settings(), &there);
@@ -196,12 +195,12 @@ impl Reader {
     }
 }
 
-/// Identifies a configuration; not 0.
+/// A non-zero id for a configuration.
 pub(super) fn number_of(config: &Config) -> u64 {
     u64::from_le_bytes(agreement::identity(&config.shared_settings())).max(1)
 }
 
-/// Does what the disk may delay on a thread of its own.
+/// Runs blocking disk I/O on a separate thread.
 fn apart(work: impl FnOnce() + Send + 'static) {
     if let Err(error) = thread::Builder::new().name("ring-reload".to_owned()).spawn(work) {
         tracing::error!(%error, "cannot start a thread to change the configuration");
@@ -218,14 +217,13 @@ impl Driver {
         Ok(Reader { file, me: self.me, running, key, bound, replacing })
     }
 
-    /// Runs `work` on a thread of its own, which mails the result.
+    /// Runs `work` on a separate thread and posts the result to the mailbox.
     fn read_apart(&self, work: impl FnOnce() -> Mail + Send + 'static) {
         let (mail, shared) = (self.mail.clone(), self.shared.clone());
         apart(move || mail.insist(work(), || shared.ring_bell()));
     }
 
-    /// Puts the files of a candidate in place, or removes them. Until that is done, no others are read or
-    /// written.
+    /// Installs or removes a candidate's files. No other files are read or written until this finishes.
     fn settle_files(&self, work: impl FnOnce() + Send + 'static) {
         let replacing = self.replacing.clone();
         replacing.store(true, Ordering::Release);
@@ -235,8 +233,7 @@ impl Driver {
         });
     }
 
-    /// A tool asks for another configuration: the local file is checked before anybody else is
-    /// asked.
+    /// Handles a tool's reload request, validating the local file before involving other nodes.
     pub(super) fn reload(&mut self, request: Reload, answer: Answer) {
         let reader = match self.reader() {
             _ if self.reading => return answer(Err(BUSY.to_owned())),
@@ -262,7 +259,7 @@ impl Driver {
         });
     }
 
-    /// The local file has been read for a tool.
+    /// Proposes the configuration that was read for a tool.
     pub(super) fn propose(&mut self, read: Result<(Read, Reload), String>, answer: Answer) {
         self.reading = false;
         let checked = read.and_then(|(read, request)| {
@@ -288,7 +285,7 @@ impl Driver {
         }
     }
 
-    /// What the other members learn about this one with the next view.
+    /// This node's attachment for the next view.
     pub(super) fn attachment(&self) -> Vec<u8> {
         [&self.views.quorum().attachment()[..], &self.standing().encode()].concat()
     }
@@ -301,8 +298,8 @@ impl Driver {
         }
     }
 
-    /// Removes from the attachments what they say about configurations. Returns whether this node
-    /// has to propose its own one to the others.
+    /// Strips the configuration standings from the attachments. Returns whether this node must propose its
+    /// configuration to the others.
     pub(super) fn take_standings(
         &mut self,
         view: u64,
@@ -341,15 +338,15 @@ impl Driver {
         verdict.reference == self.me && standings.values().any(differs)
     }
 
-    /// The configuration that is in force has this generation from now on.
+    /// Sets the generation of the effective configuration.
     pub(super) fn confirm_configuration(&mut self, generation: u64) {
         self.generation = generation;
         self.saved = self.saved.confirm(generation, self.in_force);
         self.saver.save(self.saved);
     }
 
-    /// Other members have another configuration: they were away when it was changed. Gives them the
-    /// file of this node, if that is in force; otherwise all members may have the new file already.
+    /// Aligns members that missed a configuration change. Sends them this node's file if it is the effective
+    /// one; otherwise all members may already have the new file.
     pub(super) fn align(&mut self) {
         let Ok(reader) = self.reader() else { return };
         self.read_apart(move || {
@@ -376,7 +373,7 @@ impl Driver {
         self.propose_checked(proposal, Box::new(log));
     }
 
-    /// Refuses a change that could let two partitions act, or let a lost node be forgotten.
+    /// Rejects a change that could cause a split brain or drop a lost node from the cluster's records.
     fn expect_safe(&self, read: &Read, lost: &BTreeSet<NodeId>) -> Result<(), String> {
         // The resource managers of the others are about to forget these nodes.
         let removed = read.changes.iter().filter_map(|change| match change {
@@ -404,7 +401,7 @@ impl Driver {
         self.views.quorum().may_adopt(&new).map_err(|reason| reason.to_string())
     }
 
-    /// Carries out the effects of the agreement.
+    /// Executes the agreement's effects.
     pub(super) fn agree(&mut self) {
         while let Some(effect) = self.agreement.poll_effect() {
             match effect {
@@ -472,23 +469,22 @@ impl Driver {
         let is_expected = self.agreement.checked(number, problem);
         match result {
             Ok(candidate) if is_expected && is_ready => {
-                // The other members get the attachment before they learn that this one is ready.
+                // The other members must receive the attachment before this node's ready message.
                 self.views.prepare(&rules(&candidate.read.config, self.me));
                 self.attach = true;
-                // The machine gets this before the message that says that the node is ready.
+                // Totem must accept the new key before the ready message is sent.
                 let key = candidate.read.key.clone();
                 self.key_changes.extend(key.map(|key| KeyChange::Accept(key.into_bytes())));
                 self.candidate = Some(candidate);
             }
-            // If it comes too late, the disk is probably slow, and the ring must not wait for that.
+            // A late result suggests a slow disk, so clean up off the ring thread.
             Ok(candidate) => self.settle_files(move || drop(candidate)),
             Err(_) => {}
         }
         self.agree();
     }
 
-    /// All members are ready for the configuration that was checked, and adopt it at this point of
-    /// the order.
+    /// Adopts the checked configuration, which all members do at this point in the total order.
     fn adopt(&mut self) {
         let candidate = self.candidate.take();
         let Candidate { read, mut places, unresolved, sockets, new_files, generation, .. } =
@@ -512,7 +508,7 @@ impl Driver {
             let members = self.views.view().members.clone();
             (self.sink)(Event::Ring { ring: self.ring, members });
         }
-        // Without a name server, the members must still reach each other.
+        // The members must still reach each other if DNS is down.
         address::keep_known(&mut places, &unresolved, &self.config, &self.places);
         self.places.clear();
         self.targets.clear();
@@ -530,10 +526,10 @@ impl Driver {
         self.pass();
     }
 
-    /// The machine's input for the configuration that was adopted.
+    /// The Totem input for the adopted configuration.
     pub(super) fn configuration(&mut self) -> Option<Input> {
         let new = self.new_sockets.take()?;
-        // What was sent before goes out through the old sockets.
+        // Flush earlier datagrams through the old sockets.
         self.flush();
         let replaced: BTreeSet<u8> = new.iter().map(|s| s.link).collect();
         let configured = |link| self.places.contains_key(&(self.me, link));

@@ -1,4 +1,4 @@
-//! What the configuration means for the machines.
+//! Derives the state machines' settings from the configuration.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ pub(super) fn settings(
         _ => LinkMode::Passive,
     };
     s.link_priority.clone_from(&config.totem.link_priority);
-    // The handle counts what is waiting; the machine accepts whatever the handle has let pass.
+    // The handle enforces the backlog limit, so the state machine accepts everything.
     s.backlog = usize::MAX / 2;
     // The kernel counts about twice a datagram's size against the buffer; the retransmissions of
     // what did not fit would cost more than the smaller window does.
@@ -69,13 +69,13 @@ pub(super) fn timing(config: &Config) -> Timing {
         join: t.join.unwrap_or(d.join),
         consensus: t.consensus.unwrap_or(d.consensus),
         commit: d.commit.max(t.token / 6),
-        // A pause that could have made others suspect us counts as one.
+        // Any gap long enough to make others suspect us counts as a pause.
         pause: suspect.saturating_sub(heartbeat),
         ..d
     }
 }
 
-/// How the votes of the members are counted, according to the configuration of the node `me`.
+/// The quorum rules in the configuration of node `me`.
 pub fn rules(config: &Config, me: NodeId) -> Rules {
     let q = &config.quorum;
     Rules {

@@ -1,4 +1,4 @@
-//! What tools can ask about the ring.
+//! Ring status for tools.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl Driver {
     }
 }
 
-/// The keys about links and the ring's work that Corosync has in its map `stats`.
+/// The link and ring statistics that Corosync exposes in its `stats` map.
 fn statistics(status: &Status) -> Vec<CmapEntry> {
     let mut all = Vec::new();
     let mut add = |key: String, value| all.push(CmapEntry { key, value });

@@ -1,7 +1,7 @@
-//! For how long the ring keeps a silent member while it tolerates pauses.
+//! How long the ring keeps a silent member while it tolerates pauses.
 //!
-//! That is the token timeout, unless safety needs less: until a node that is cut off has given up the
-//! others, it believes that it has quorum.
+//! This is the token timeout unless safety requires less, because a partitioned node considers itself quorate
+//! until it has declared the others lost.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use super::Driver;
 use crate::realtime;
 use crate::shared::SilenceLimit;
 
-/// What forming the next ring may take.
+/// Time allowed for forming the next ring.
 const FORMING: Duration = Duration::from_secs(1);
 
-/// The time, and the remedy if a limit has shortened it. `limit` is that of the daemon.
+/// Returns the tolerated silence, and the remedy if a limit shortened it. `limit` is the daemon's limit.
 pub(super) fn tolerated(
     config: &Config,
     limit: Option<SilenceLimit>,
 ) -> (Duration, Option<&'static str>) {
-    // An operator who has said how long a suspect may take has decided that for programs too.
+    // An explicit `heartbeat_confirm` also applies with process groups.
     let wanted = match config.totem.heartbeat_confirm {
         Some(_) => Duration::ZERO,
         None => config.totem.patience,
     };
-    // The witness may give its vote to others half a heartbeat after it has expired here. By then the ring
-    // must have told all members so.
+    // The witness may reassign its vote half a heartbeat after it expires locally. The ring must have
+    // notified all members by then.
     let device = config.quorum.device.as_ref().filter(|device| !device.is_external);
     let of_device = device.map(|device| SilenceLimit {
         time: (device.heartbeat() / 2).saturating_sub(FORMING),
@@ -40,7 +40,8 @@ pub(super) fn tolerated(
 }
 
 impl Driver {
-    /// Tells the machine what [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses) was told.
+    /// Passes the [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses) setting to the state
+    /// machine.
     pub(super) fn follow_tolerance(&mut self) {
         let tolerates = self.shared.tolerates_pauses.load(Ordering::Acquire);
         if std::mem::replace(&mut self.tolerates_pauses, tolerates) != tolerates {

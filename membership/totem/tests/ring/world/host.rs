@@ -1,4 +1,4 @@
-//! One host with few processors, on which all nodes run.
+//! Models a host with few CPUs that runs all nodes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,27 +8,27 @@ use membership_totem::Input;
 
 use super::World;
 
-/// The processor time for a datagram that arrives, or for looking at the timers, and for one that is
-/// sent: with encryption and system calls, on a slow machine.
+/// CPU time per received datagram or timer check, and per sent datagram, including encryption and system
+/// calls on a slow machine.
 const RECEIVE: Duration = Duration::from_micros(70);
 const SEND: Duration = Duration::from_micros(40);
-/// A node that always has something to do keeps its processor for so long, as with real-time priority.
+/// Time slice of a continuously busy node, as with real-time priority.
 const SLICE: Duration = Duration::from_millis(100);
-/// The datagrams that fit into the buffer of a socket.
+/// Socket buffer capacity in datagrams.
 const BUFFER: usize = 3500;
 
 #[derive(Clone, Copy)]
 struct Processor {
     free_at: Instant,
-    /// Whose turn it is, and for how long.
+    /// The running node and the end of its time slice.
     turn: Option<(NodeId, Instant)>,
 }
 
-/// The processors, and the nodes that wait for one.
+/// The CPUs and the run queue.
 pub struct Host {
     processors: Vec<Processor>,
     queue: VecDeque<NodeId>,
-    /// The processor time of the present input so far.
+    /// CPU time spent on the current input so far.
     spent: Duration,
 }
 
@@ -42,7 +42,7 @@ impl Host {
         }
     }
 
-    /// A datagram is sent: how long after the input that has caused it.
+    /// Accounts for a sent datagram and returns its delay after the input that caused it.
     pub(super) fn send(&mut self) -> Duration {
         self.spent += SEND;
         self.spent
@@ -59,7 +59,7 @@ impl Host {
         turns.any(|(id, _)| id == node) || self.queue.contains(&node)
     }
 
-    /// The next processor that can go on, and when.
+    /// The next CPU that can run, and when.
     fn next(&self) -> Option<(Instant, usize)> {
         let works = |p: &Processor| p.turn.is_some() || !self.queue.is_empty();
         let working = self.processors.iter().enumerate().filter(|(_, p)| works(p));
