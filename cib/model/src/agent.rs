@@ -1,8 +1,7 @@
-//! Agents: what they say about their parameters, the digests derived from it, and the units that some
-//! stand for.
+//! Agent metadata, the parameter digests derived from it, and systemd unit names.
 //!
-//! OCF Resource Agent API 1.1, "Metadata": a change of a parameter that is `reloadable` is carried
-//! out by `reload-agent`; one that is `private` is a secret.
+//! OCF Resource Agent API 1.1, "Metadata": a change to a `reloadable` parameter is applied with
+//! `reload-agent`; a `private` parameter is a secret.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use cib_xml::{Doc, Node};
 /// The names of secret parameters, for agents that mark none.
 const SECRET: [&str; 3] = ["passwd", "password", "user"];
 
-/// The types of systemd's units, which their names end with.
+/// systemd unit type suffixes.
 const UNITS: [&str; 11] = [
     "automount",
     "device",
@@ -26,8 +25,8 @@ const UNITS: [&str; 11] = [
     "timer",
 ];
 
-/// The full name of the unit that an agent of the class `systemd` stands for: without a type it is a
-/// service (`systemd.unit(5)`). There may be other dots in it, as in `mariadb@10.11`.
+/// The full unit name for a `systemd` class agent; the type defaults to service (`systemd.unit(5)`). The name
+/// may contain other dots, as in `mariadb@10.11`.
 pub fn unit_name(agent: &str) -> String {
     match agent.rsplit_once('.') {
         Some((_, end)) if UNITS.contains(&end) => agent.to_owned(),
@@ -35,29 +34,26 @@ pub fn unit_name(agent: &str) -> String {
     }
 }
 
-/// The parts of an agent's metadata that a history records.
+/// The parts of an agent's metadata that the operation history records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentTraits {
-    /// Parameters that need a restart when they change; none if the agent cannot reload.
+    /// Parameters whose change requires a restart; `None` if the agent cannot reload.
     restart: Option<Vec<String>>,
     secret: Vec<String>,
     legacy_reload: bool,
 }
 
-/// Some parameters of an operation, and a digest from which a later plan learns whether their
-/// values have changed.
+/// A subset of an operation's parameters and their digest, which lets a later plan detect changed values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParameterDigest {
-    /// The names of the parameters.
     pub names: Vec<String>,
-    /// The digest.
     pub digest: String,
 }
 
 impl AgentTraits {
     /// Reads the output of the action `meta-data`. Unreadable metadata counts as empty.
     pub fn from_metadata(text: &str) -> AgentTraits {
-        // The reader rejects document types, and those of agents carry nothing that matters here.
+        // Skip the DOCTYPE, which the parser rejects and which is irrelevant here.
         let root = text.find("<resource-agent").unwrap_or(0);
         // Remote nodes of Pacemaker 2.1.5 to 2.1.7 send each line end as the two characters `\n`.
         let text = text[root..].trim_end_matches("\\n");
@@ -86,8 +82,8 @@ impl AgentTraits {
         AgentTraits { restart, secret, legacy_reload }
     }
 
-    /// Whether it is an OCF 1.0 agent whose `reload` stands for `reload-agent`. Its parameters are
-    /// reloadable unless they are `unique`.
+    /// Whether this is an OCF 1.0 agent that uses `reload` for `reload-agent`. Its parameters are reloadable
+    /// unless they are `unique`.
     pub fn has_legacy_reload(&self) -> bool {
         self.legacy_reload
     }
@@ -117,12 +113,11 @@ impl AgentTraits {
     }
 }
 
-/// What the cluster adds to the parameters under names of its own.
+/// Parameters that the cluster adds itself.
 const ADDED: [&str; 2] = ["crm_feature_set", "pcmk_external_ip"];
 
-/// The digest from which a later plan learns whether a resource runs with its current parameters.
-/// It covers the parameters without those that the cluster adds, and the timeout of recurring
-/// operations.
+/// The digest that lets a later plan detect whether a resource runs with its current parameters. It covers
+/// the parameters, except those the cluster adds, and the timeout of recurring operations.
 pub fn operation_digest(params: &[(String, String)], interval_ms: u64) -> String {
     digest(&compared(params, interval_ms))
 }
@@ -160,7 +155,7 @@ mod tests {
 <parameter name="level" reloadable="1"/><parameter name="passwd"/></parameters>
 <actions><action name="start"/><action name="reload-agent"/></actions></resource-agent>"#;
 
-    /// For the parameters that need a restart, and for those that are secret.
+    /// Returns the restart digest and the secure digest.
     fn digests(level: &str, ip: &str, passwd: &str) -> [ParameterDigest; 2] {
         let pair = |n: &str, v: &str| (n.to_owned(), v.to_owned());
         let params = [pair("ip", ip), pair("level", level), pair("passwd", passwd)];

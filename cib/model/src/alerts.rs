@@ -23,37 +23,35 @@ pub struct Alert {
     pub id: String,
     /// The agent's path.
     pub path: String,
-    /// What to call it for; `None` if the alert has no recipients.
+    /// The recipient's value; `None` if the alert has no recipients.
     pub recipient: Option<String>,
-    /// How long a call may take, in milliseconds.
+    /// Timeout per call, in milliseconds.
     pub timeout_ms: u64,
-    /// How it wants the time of an event, as in date(1).
+    /// Event timestamp format, as in date(1).
     pub timestamp_format: String,
-    /// Its parameters.
     pub params: Vec<(String, String)>,
-    /// The events that it is called for.
     pub events: AlertEvents,
-    /// Whether it is called only for what the cluster cannot repair on its own.
+    /// Whether to call the agent only for problems that the cluster cannot repair itself.
     pub urgent_only: bool,
 }
 
-/// Something that the cluster cannot repair on its own.
+/// A problem that the cluster cannot repair itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// This node was lost, and is not confirmed to be down.
     NotFenced(String),
     /// This resource is blocked by a failure.
     Blocked(String),
-    /// This resource runs nowhere, as it has failed too often.
+    /// This resource is stopped everywhere because it failed too often.
     GivenUp(String),
     /// This clone runs without a promoted instance.
     NotPromoted(String),
-    /// The agent of a resource reports a problem on a node: the resource and the node.
+    /// A problem reported by a resource's agent: resource and node.
     Reported(String, String),
 }
 
-/// Begins the name of a node attribute in which an agent describes a problem of a resource that keeps running. The id
-/// of the resource follows.
+/// Prefix of the node attribute in which an agent reports a problem with a resource that keeps running. The
+/// resource id is appended.
 pub const PROBLEM_PREFIX: &str = "#problem-";
 
 /// The kinds of events that an alert agent is called for.
@@ -65,7 +63,7 @@ pub struct AlertEvents {
     pub fencing: bool,
     /// An operation on a resource has ended.
     pub resources: bool,
-    /// A node attribute changes: these, or any if the list is empty.
+    /// Node attribute changes: the listed attributes, or all if the list is empty.
     pub attributes: Option<Vec<String>>,
 }
 
@@ -87,8 +85,8 @@ impl AlertEvents {
     }
 }
 
-/// The alert agents of a `<cib>` element that are enabled at this time. What is set for a recipient
-/// goes before what is set for the whole alert.
+/// The alert agents of a `<cib>` element that are enabled at `now`. Recipient settings override those of the
+/// alert.
 pub fn alerts(cib: Node<'_>, now: Time) -> Vec<Alert> {
     let reader = Reader::new(cib, now);
     let section = crate::section(cib, "alerts");
@@ -108,7 +106,7 @@ pub fn alerts(cib: Node<'_>, now: Time) -> Vec<Alert> {
     out
 }
 
-/// One agent with the settings of these elements, the first of which goes first.
+/// Reads one agent with the settings in `from`; earlier elements take precedence.
 fn read(reader: &Reader<'_>, alert: Node<'_>, from: &[Node<'_>], now: Time) -> Option<Alert> {
     let settings = |kind: &str| {
         let mut found = Attrs::new();

@@ -13,12 +13,10 @@ pub struct Attrs {
 }
 
 impl Attrs {
-    /// An empty map.
     pub fn new() -> Attrs {
         Attrs::default()
     }
 
-    /// The value of `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.entries.iter().find(|(n, _)| &**n == name).map(|(_, v)| &**v)
     }
@@ -28,7 +26,6 @@ impl Attrs {
         self.entries.iter().find(|(n, _)| &**n == name).map(|(_, v)| v)
     }
 
-    /// Whether `name` is there.
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
@@ -49,23 +46,22 @@ impl Attrs {
         }
     }
 
-    /// Sets `name` unless it is there already.
+    /// Sets `name` unless it is already present.
     pub fn set_default(&mut self, name: &Str, value: &Str) {
         if !self.has(name) {
             self.push(name.clone(), value.clone());
         }
     }
 
-    /// Adds `name`, which is not there yet.
+    /// Adds `name`, which must not be present yet.
     pub(crate) fn push(&mut self, name: Str, value: Str) {
         if self.entries.is_empty() {
-            // Most have more than the four that a list makes room for.
+            // Most maps outgrow a `Vec`'s initial capacity of four.
             self.entries.reserve(8);
         }
         self.entries.push((name, value));
     }
 
-    /// Removes `name`.
     pub fn remove(&mut self, name: &str) {
         self.entries.retain(|(n, _)| &**n != name);
     }
@@ -75,12 +71,10 @@ impl Attrs {
         self.entries.iter().map(|(n, v)| (n, v))
     }
 
-    /// Number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -1,6 +1,6 @@
-//! Which nodes location constraints keep from using a fence device.
+//! Determines the nodes that location constraints ban from using a fence device.
 //!
-//! A fence device need not be started to be used, so plans do not answer this.
+//! A fence device need not be started to be used, so this cannot be taken from a plan.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::score::{add_scores, parse_score};
 use crate::text::eq_ci;
 use crate::time::Time;
 
-/// The location constraints of a CIB, and what they refer to.
+/// A CIB's location constraints and the objects they refer to.
 pub(crate) struct Bans {
     now: Time,
     /// Nodes with their attributes.
@@ -79,8 +79,8 @@ impl Bans {
         self.nodes.iter().find(|(name, _)| eq_ci(name, node)).map(|(_, attrs)| attrs)
     }
 
-    /// The nodes with a negative score for a resource. `ids` has its id, after those of the
-    /// resources that it is a part of, the outermost first.
+    /// The nodes with a negative score for a resource. `ids` lists its ancestors, outermost first, and then
+    /// the resource itself.
     pub(crate) fn of(&self, ids: &[&str]) -> BTreeSet<String> {
         let mut scores = vec![0; self.nodes.len()];
         for location in &self.locations {
@@ -102,7 +102,7 @@ impl Bans {
         banned.map(|((name, _), _)| name.to_string()).collect()
     }
 
-    /// Whether a rule has a say in [`Bans::of`] for this resource.
+    /// Whether any rule affects [`Bans::of`] for this resource.
     pub(crate) fn have_rules(&self, ids: &[&str]) -> bool {
         let mut ruled = self.locations.iter().filter(|location| location.rule.is_some());
         ruled.any(|location| self.applied(location, ids).is_some())
@@ -155,11 +155,11 @@ impl Bans {
 struct Applied<'a> {
     score: Option<&'a str>,
     role: Option<&'a str>,
-    /// What the groups of its pattern matched.
+    /// The pattern's capture groups.
     matched: Option<Submatches>,
 }
 
-/// Whether something for this role applies to a resource that is simply started.
+/// Whether a constraint for this role applies to a plain started resource.
 fn for_started(role: Option<&str>) -> bool {
     role.is_none_or(|role| matches!(Role::parse(role), Some(Role::Started | Role::Unpromoted)))
 }

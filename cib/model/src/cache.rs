@@ -1,4 +1,4 @@
-//! Reads CIBs that follow each other.
+//! Caches the parsed configuration across successive CIBs.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use cib_xml::{Doc, Node};
 use crate::model::{Configuration, Model};
 use crate::time::Time;
 
-/// Keeps the configuration that it has read last. Most events in a cluster change nothing but the
-/// status, and a large configuration takes longer to validate and to read than a status.
+/// Holds the most recently read configuration. Most cluster events change only the status, and a large
+/// configuration is slower to validate and read than a status.
 #[derive(Debug, Default)]
 pub struct ModelCache(Option<Known>);
 
@@ -27,9 +27,9 @@ impl ModelCache {
             known.doc = Arc::clone(doc);
             return Model::new(Arc::clone(&known.read), doc, now);
         }
-        // Frees the memory before as much is needed again.
+        // Free the old configuration before allocating the new one.
         self.0 = None;
-        // An upgrade that has to rewrite the configuration may do so with the status.
+        // An upgrade that rewrites the configuration may also rewrite the status.
         let mut is_latest = true;
         let latest = cib_schema::latest_told(doc, &mut |step| {
             is_latest &= !matches!(step, Step::Rejected(..) | Step::Rewritten(..));
@@ -41,7 +41,7 @@ impl ModelCache {
 }
 
 impl Known {
-    /// `None` if what the configuration says depends on anything else.
+    /// Returns `None` if the configuration depends on the time or the status.
     fn new(doc: &Arc<Doc>, read: &Arc<Configuration>) -> Option<Known> {
         let configuration = doc.root().child("configuration")?;
         // Dates depend on the time, and a reference may name an element of the status.
@@ -92,7 +92,7 @@ mod tests {
         const ONE: &str = "<nvpair id=\"b\" name=\"x\" value=\"1\"/>";
         const TWO: &str = "<nvpair id=\"b\" name=\"x\" value=\"2\"/>";
         const REFERENCE: &str = "<nvpair id-ref=\"b\"/>";
-        // Whether the configuration of the CIB before is used.
+        // Each flag is whether the previous CIB's configuration is reused.
         let cibs = [
             (cib("4.0", OPTION, ONE), false),
             (cib("4.0", OPTION, TWO), true),

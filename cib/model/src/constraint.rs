@@ -9,8 +9,7 @@ use crate::rule::{Combine, Rule, Submatches};
 use crate::score::parse_score;
 use crate::text::{eq_ci, parse_bool};
 
-/// What a pattern may take once it is compiled, in bytes. A larger one matches nothing, as one that is
-/// not a regular expression.
+/// Size limit of a compiled pattern, in bytes. A larger pattern matches nothing, like an invalid one.
 pub(crate) const PATTERN_MAX: usize = 1 << 20;
 
 /// A constraint of any kind, in the order of the configuration.
@@ -18,57 +17,55 @@ pub(crate) const PATTERN_MAX: usize = 1 << 20;
 pub enum Constraint {
     /// Where a resource may run.
     Location(Location),
-    /// With what a resource is to run.
+    /// Which resources run together.
     Colocation(Colocation),
-    /// In which order actions are to happen.
+    /// The order of actions.
     Order(Order),
-    /// On which ticket a resource depends.
+    /// A resource's dependency on a ticket.
     Ticket(TicketConstraint),
 }
 
 /// A set of resources within a constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ResourceSet {
-    /// Its id.
     pub id: Option<Str>,
-    /// Whether members depend on one another, where that is said.
+    /// Whether members depend on one another, if specified.
     pub sequential: Option<bool>,
-    /// Whether all members are needed, where that is said.
+    /// Whether all members are required, if specified.
     pub require_all: Option<bool>,
-    /// The action meant, where that is said.
     pub action: Option<Str>,
-    /// The role meant, as written.
+    /// The role, as written.
     pub role: Option<Str>,
-    /// A score of its own, as written.
+    /// The set's own score, as written.
     pub score: Option<Str>,
-    /// A kind of order of its own.
+    /// The set's own order kind.
     pub kind: Option<OrderKind>,
-    /// Whether the order holds in reverse too, where that is said.
+    /// Whether the order also applies in reverse, if specified.
     pub symmetrical: Option<bool>,
-    /// Whether each member goes with the one before it (rather than after it).
+    /// Whether each member is colocated with the previous one instead of the next.
     pub with_previous: bool,
     /// Ids of the members.
     pub members: Vec<Str>,
 }
 
-/// To what a location constraint applies.
+/// The resources that a location constraint applies to.
 #[derive(Clone, Debug)]
 pub enum LocationTarget {
-    /// To one resource or tag.
+    /// One resource or tag.
     Resource(Str),
-    /// To resources whose id matches (or, if inverted, does not match).
+    /// Resources whose id matches (or, if inverted, does not match).
     Pattern {
         /// The expression, `None` if it is not valid.
         regex: Option<Regex>,
-        /// Whether it is to fail.
+        /// Whether the match is negated.
         inverted: bool,
     },
-    /// To nothing that could be made out, or to the constraint's sets.
+    /// No valid target, or the constraint uses sets.
     None,
 }
 
 impl LocationTarget {
-    /// Whether a pattern applies to `id`, and what its groups matched.
+    /// Whether the pattern applies to `id`, with its capture groups.
     pub fn matches(&self, id: &str) -> Option<Option<Submatches>> {
         let LocationTarget::Pattern { regex: Some(regex), inverted } = self else { return None };
         match (Submatches::of(regex, id), inverted) {
@@ -82,48 +79,40 @@ impl LocationTarget {
 /// `<rsc_location>`
 #[derive(Clone, Debug)]
 pub struct Location {
-    /// Its id.
     pub id: Str,
-    /// To what it applies.
     pub target: LocationTarget,
-    /// The node, where it is not given by a rule.
+    /// The node, unless a rule is used.
     pub node: Option<Str>,
     /// The score, as written.
     pub score: Option<Str>,
     /// The role, as written.
     pub role: Option<Str>,
-    /// Whether probes are made there, as written.
+    /// `resource-discovery`, as written.
     pub discovery: Option<Str>,
-    /// The rule that says where.
     pub rule: Option<Rule>,
-    /// Sets that it applies to.
     pub sets: Vec<ResourceSet>,
 }
 
 /// `<rsc_colocation>`
 #[derive(Clone, Debug)]
 pub struct Colocation {
-    /// Its id.
     pub id: Str,
     /// The score, as written.
     pub score: Option<Str>,
-    /// The resource that depends.
     pub dependent: Option<Str>,
-    /// The resource that it depends on.
     pub primary: Option<Str>,
-    /// Role of the first, as written.
+    /// The dependent's role, as written.
     pub dependent_role: Option<Str>,
-    /// Role of the second, as written.
+    /// The primary's role, as written.
     pub primary_role: Option<Str>,
-    /// The node attribute whose value has to be equal, instead of the node.
+    /// Colocate by the value of this node attribute instead of by node.
     pub node_attribute: Option<Str>,
-    /// Whether the dependent resource has a say in where the other is placed.
+    /// Whether the dependent resource influences the primary's placement.
     pub influence: Option<Str>,
-    /// Sets.
     pub sets: Vec<ResourceSet>,
 }
 
-/// How binding an order is.
+/// How strictly an order is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderKind {
     /// Only when both actions happen anyway.
@@ -137,42 +126,31 @@ pub enum OrderKind {
 /// `<rsc_order>`
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// Its id.
     pub id: Str,
-    /// How binding it is.
     pub kind: OrderKind,
-    /// Whether that was said.
+    /// Whether `kind` was specified explicitly.
     pub kind_given: bool,
-    /// Whether it holds in reverse too, where that is said.
+    /// Whether the order also applies in reverse, if specified.
     pub symmetrical: Option<bool>,
-    /// The resource to act on first.
     pub first: Option<Str>,
-    /// The resource to act on then.
     pub then: Option<Str>,
-    /// The first action.
     pub first_action: Option<Str>,
-    /// The second action.
     pub then_action: Option<Str>,
-    /// Whether all instances of the first are needed, where that is said.
+    /// Whether all instances of `first` are required, if specified.
     pub require_all: Option<bool>,
-    /// Sets.
     pub sets: Vec<ResourceSet>,
 }
 
 /// `<rsc_ticket>`
 #[derive(Clone, Debug)]
 pub struct TicketConstraint {
-    /// Its id.
     pub id: Str,
-    /// The ticket.
     pub ticket: Option<Str>,
-    /// What to do when it is lost, as written.
+    /// The action on ticket loss, as written.
     pub loss_policy: Option<Str>,
-    /// The resource.
     pub rsc: Option<Str>,
-    /// Its role, as written.
+    /// The resource's role, as written.
     pub role: Option<Str>,
-    /// Sets.
     pub sets: Vec<ResourceSet>,
 }
 
@@ -281,8 +259,8 @@ impl Constraint {
     }
 }
 
-/// A location constraint with several rules counts as several constraints; a lifetime, of which
-/// earlier releases knew, is a condition on top of all.
+/// A location constraint with several rules counts as several constraints. A legacy `lifetime` is an
+/// additional condition on all of them.
 fn read_locations(reader: &Reader<'_>, node: Node<'_>, id: &str, into: &mut Vec<Constraint>) {
     let owned = |name: &str| node.attr(name).map(Str::from);
     let target = match (node.attr("rsc"), node.attr("rsc-pattern")) {

@@ -1,17 +1,17 @@
-//! Durations that are accepted, as by Pacemaker, but not read as they are written.
+//! Detects durations that are accepted, as in Pacemaker, but not interpreted as written.
 
 use crate::text::{eq_ci, parse_ms, scan_prefix};
 use crate::time::{parse_duration_seconds, parse_interval_ms};
 
-/// Only the first letters of a unit are read. These spellings mean what is read.
+/// Only a unit's first letters are parsed. These spellings are interpreted correctly.
 const UNITS: [&str; 27] = [
     "", "us", "usec", "usecs", "ms", "msec", "msecs", "s", "sec", "secs", "second", "seconds", "m",
     "mn", "min", "mins", "minute", "minutes", "h", "hr", "hrs", "hour", "hours", "msecond",
     "mseconds", "usecond", "useconds",
 ];
 
-/// How a duration is read, and what to write instead, if a part of it is lost. `None` also for text that
-/// is no duration at all.
+/// If parsing ignores part of a duration, describes how it is interpreted and what to write instead. Also
+/// returns `None` for text that is not a duration.
 pub fn misread_duration(text: &str) -> Option<String> {
     let read = shown(parse_interval_ms(Some(text)));
     let ms = match parse_duration_seconds(text) {

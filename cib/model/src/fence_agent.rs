@@ -1,7 +1,7 @@
-//! What a fence agent says about itself.
+//! Fence agent metadata.
 //!
-//! Sources: the fence-agents API (`FenceAgentAPI.md`), and Pacemaker Explained, "Unfencing" and
-//! "Remapping Reboots".
+//! Sources: the fence-agents API (`FenceAgentAPI.md`), and Pacemaker Explained, "Unfencing" and "Remapping
+//! Reboots".
 
 use cib_xml::{Doc, Node};
 
@@ -11,9 +11,9 @@ use crate::text::is_true;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceAgent {
     actions: Vec<String>,
-    /// Those that only work on the target itself.
+    /// Actions that must run on the target itself.
     on_target: Vec<String>,
-    /// Whether a node has to be switched on by such a device before it may run resources.
+    /// Whether such a device must unfence a node before it may run resources.
     pub unfences: bool,
     /// The parameter that names the target, if it has one.
     pub host_argument: Option<&'static str>,
@@ -41,7 +41,7 @@ impl FenceAgent {
         (!agent.actions.is_empty()).then_some(agent)
     }
 
-    /// Whether it has this action.
+    /// Whether the agent supports this action.
     pub fn has(&self, action: &str) -> bool {
         self.actions.iter().any(|name| name == action)
     }

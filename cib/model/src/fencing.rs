@@ -1,4 +1,4 @@
-//! Fence devices and levels, resolved as every other resource is.
+//! Fence devices and levels, resolved like any other resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -23,11 +23,11 @@ use crate::time::Time;
 const CLASS: &str = "stonith";
 /// Where devices are configured.
 const RESOURCES: &str = "/cib/configuration/resources";
-/// The agent that stands for the watchdog of the node to be fenced.
+/// The pseudo-agent for the fencing target's watchdog.
 pub const WATCHDOG_AGENT: &str = "fence_watchdog";
-/// The device that is used for it if none is configured; this is also its name in Pacemaker.
+/// Name of the implicit watchdog device, as in Pacemaker.
 const WATCHDOG_DEVICE: &str = "watchdog";
-/// How long a run of [`WATCHDOG_AGENT`] may take longer than `fencing-watchdog-timeout`.
+/// Grace period for [`WATCHDOG_AGENT`] beyond `fencing-watchdog-timeout`.
 const WATCHDOG_GRACE: Duration = Duration::from_secs(180);
 
 /// A fence device that may be used.
@@ -37,22 +37,21 @@ pub struct FenceDevice {
     pub id: String,
     /// The agent's name.
     pub agent: String,
-    /// Its parameters: blocks by score, references followed, rules at that time.
+    /// Effective parameters, after applying block scores, references and rules.
     pub params: BTreeMap<String, String>,
-    /// Whether nodes have to be unfenced by it (`provides=unfencing`).
+    /// Whether this device must unfence nodes (`provides=unfencing`).
     pub unfences: bool,
-    /// The nodes that may not use it, because of their location score.
+    /// Nodes banned from using the device by their location score.
     pub banned: BTreeSet<String>,
 }
 
 /// One `<fencing-level>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceLevel {
-    /// Who it is for.
     pub target: FenceTarget,
     /// Levels are tried from the lowest number up.
     pub index: u32,
-    /// All of these have to succeed.
+    /// Devices that must all succeed.
     pub devices: Vec<String>,
 }
 
@@ -67,8 +66,8 @@ pub enum FenceTarget {
     Attribute(String, String),
 }
 
-/// A regular expression for the names of nodes, in upper and lower case. It is compiled once, because
-/// a fencer compares names again and again. Two are equal if they are written alike.
+/// A case-insensitive regular expression for node names. Compiled once because the fencer matches names
+/// repeatedly. Equality compares the source text.
 #[derive(Clone, Debug)]
 pub struct NamePattern {
     text: String,
@@ -77,13 +76,13 @@ pub struct NamePattern {
 }
 
 impl NamePattern {
-    /// Compiles it. An invalid expression matches nothing.
+    /// Compiles the pattern. An invalid expression matches nothing.
     pub fn new(text: &str) -> NamePattern {
         let regex = RegexBuilder::new(text).case_insensitive(true).size_limit(PATTERN_MAX).build();
         NamePattern { text: text.to_owned(), regex: regex.ok().map(Arc::new) }
     }
 
-    /// Whether it matches a name, or part of it.
+    /// Whether the pattern matches anywhere in `name`.
     pub fn matches(&self, name: &str) -> bool {
         self.regex.as_ref().is_some_and(|regex| regex.is_match(name))
     }
@@ -103,29 +102,28 @@ impl fmt::Display for NamePattern {
     }
 }
 
-/// What a fencer needs of a CIB.
+/// The parts of a CIB that the fencer needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fencing {
-    /// Devices that the configuration does not want stopped, in its order.
+    /// Devices not configured as stopped, in configuration order.
     pub devices: Vec<FenceDevice>,
-    /// The ids of those that are not used because `fencing-watchdog-timeout` is not set.
+    /// Ids of watchdog devices that are unused because `fencing-watchdog-timeout` is not set.
     pub unused_watchdogs: Vec<String>,
     /// In the order of the CIB.
     pub levels: Vec<FenceLevel>,
     /// Permanent node attributes, for levels by attribute: (node, name) to value.
     pub node_attributes: BTreeMap<(String, String), String>,
-    /// Whether rules decide about the parameters or bans of a device, so that these may change with
-    /// node attributes.
+    /// Whether rules affect any device's parameters or bans, which may then change with node attributes.
     pub has_rules: bool,
 }
 
-/// The fence devices and levels of a `<cib>` element at this time, for no node in particular.
+/// The fence devices and levels of a `<cib>` element at `now`, independent of any node.
 pub fn fencing(cib: Node<'_>, now: Time) -> Fencing {
     fencing_on(cib, now, None)
 }
 
-/// The same with the parameters that agents get on this node. Those that are for the cluster are the
-/// same on all nodes: one member chooses the device, and another one uses it.
+/// Like [`fencing`], with the agent parameters evaluated for `node`. Parameters that the cluster interprets
+/// are the same on all nodes, because one member chooses the device and another uses it.
 pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
     let reader = Reader::new(cib, now);
     let section = |name: &str| crate::section(cib, name);
@@ -150,7 +148,7 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
     }
     match options.watchdog_timeout() {
         Some(timeout) => add_watchdog(&mut out.devices, timeout),
-        // Nobody has said that watchdogs count as fencing. Pacemaker refuses these as well.
+        // Watchdog fencing is not enabled. Pacemaker also rejects these devices.
         None => {
             let unused = out.devices.extract_if(.., |device| device.agent == WATCHDOG_AGENT);
             out.unused_watchdogs = unused.map(|device| device.id).collect();
@@ -170,9 +168,9 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
     out
 }
 
-/// Whether a patchset changes nothing that fence devices or alerts are made of, apart from cluster
-/// options; `cib` is the result. That is so for cluster options, for what the root says about the whole,
-/// and for resources that are not fence devices, unless something can refer to another element.
+/// Whether a patchset leaves fence devices and alerts unchanged, apart from cluster options; `cib` is the
+/// patched CIB. This holds for changes to cluster options, root attributes and non-fencing resources, unless
+/// the CIB may contain references.
 pub fn keeps_devices_and_alerts(patch: Node<'_>, cib: Node<'_>) -> bool {
     let refers = cib.doc().names().any(|name| name == "id-ref");
     let is_option = |change: Node<'_>| {
@@ -187,7 +185,7 @@ pub fn keeps_devices_and_alerts(patch: Node<'_>, cib: Node<'_>) -> bool {
 
 /// Whether a change creates a resource or template that is not a fence device, or changes part of one.
 fn is_in_other_resource(change: Node<'_>, cib: Node<'_>) -> bool {
-    // Its template says what a resource is.
+    // A resource's class may come from its template.
     let is_other = |resource: Node<'_>| {
         resource.attr("class").is_some_and(|class| class != CLASS)
             && resource.attr("template").is_none()
@@ -200,7 +198,7 @@ fn is_in_other_resource(change: Node<'_>, cib: Node<'_>) -> bool {
             Some(new) => return path.starts_with(RESOURCES) && is_other(new),
             None => found(path),
         },
-        // What the resource itself says may have been different.
+        // The resource's own attributes may have been different before.
         Some("modify") => found(path).filter(|node| !is_resource(node)),
         // The element is gone, but its parent is still there.
         Some("delete") => path.rsplit_once('/').and_then(|(above, _)| found(above)),
@@ -210,7 +208,7 @@ fn is_in_other_resource(change: Node<'_>, cib: Node<'_>) -> bool {
     path.starts_with(RESOURCES) && { around }.find(is_resource).is_some_and(is_other)
 }
 
-/// Whether there may be a device in a resource. `by_template` tells that some template is one.
+/// Whether a resource may contain a device. `by_template` is true if any template is a device.
 fn may_have_device(node: Node<'_>, by_template: bool) -> bool {
     match node.name() {
         "primitive" => {
@@ -221,7 +219,7 @@ fn may_have_device(node: Node<'_>, by_template: bool) -> bool {
     }
 }
 
-/// Adds the device for watchdogs if none is configured, and completes those that are.
+/// Adds the implicit watchdog device if none is configured, and fills in defaults for configured ones.
 fn add_watchdog(devices: &mut Vec<FenceDevice>, timeout: Duration) {
     if !devices.iter().any(|device| device.agent == WATCHDOG_AGENT) {
         devices.push(FenceDevice {
@@ -235,11 +233,11 @@ fn add_watchdog(devices: &mut Vec<FenceDevice>, timeout: Duration) {
     let limit = format!("{}s", (timeout + WATCHDOG_GRACE).as_secs());
     for device in devices.iter_mut().filter(|device| device.agent == WATCHDOG_AGENT) {
         let defaults = [
-            // It takes long, so it is the last resort.
+            // Watchdog fencing is slow, so it is the last resort.
             ("priority", "-1000000"),
             ("pcmk_off_timeout", limit.as_str()),
             ("pcmk_reboot_timeout", &limit),
-            // It waits for several nodes at a time.
+            // The device can wait for several nodes concurrently.
             ("pcmk_action_limit", "-1"),
         ];
         for (name, value) in defaults {
@@ -255,7 +253,7 @@ struct Context<'a> {
     node: Option<&'a Attrs>,
 }
 
-/// Whether a parameter of a device is for the cluster, and not for its agent.
+/// Whether a device parameter is interpreted by the cluster instead of the agent.
 pub(crate) fn is_for_cluster(name: &str) -> bool {
     name.starts_with("pcmk_") || matches!(name, "priority" | "action")
 }
@@ -266,8 +264,8 @@ fn have_same_targets(one: &Attrs, other: &Attrs) -> bool {
     names.filter(|name| name.starts_with("pcmk_host_")).all(|name| one.get(name) == other.get(name))
 }
 
-/// The devices of a resource and of what it holds. `outer` has the ids and meta-attributes of what
-/// is around it, the outermost first.
+/// Adds the devices in a resource and its children. `outer` has the ids and meta-attributes of its ancestors,
+/// outermost first.
 fn add_devices<'a>(
     def: &'a ResourceDef,
     outer: &mut Vec<(&'a str, &'a Blocks)>,
@@ -290,12 +288,12 @@ fn add_devices<'a>(
                 ..RuleInput::default()
             };
             def.params.unpack(&on_node, &mut own, &mut None);
-            // With the address of one block and the outlets of another, the wrong node would be
-            // switched off, and that would pass for a fence.
+            // Combining one block's address with another's outlets would power off the wrong node and report
+            // a successful fence.
             let own = if have_same_targets(&own, &common) { &own } else { &common };
             let common = common.iter().filter(|(name, _)| is_for_cluster(name));
             let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
-            // The first are the defaults of all resources.
+            // The first entry holds the resource defaults.
             let ids: Vec<&str> = outer.iter().skip(1).map(|(id, _)| *id).collect();
             out.has_rules |= def.params.have_rules() || context.bans.have_rules(&ids);
             out.devices.push(FenceDevice {
@@ -381,8 +379,8 @@ mod tests {
         assert!(before.0 && before.1 != after.1, "{after:?}");
     }
 
-    /// The parameters of a device on the nodes `a` and `b` and on none, if it has a block with `n=2`
-    /// and this pair where the expression holds.
+    /// A device's parameters on node `a`, on node `b` and without a node, given a block with `n=2` and `pair`
+    /// that applies where `expression` holds.
     fn params_where(expression: &str, pair: &str) -> [String; 3] {
         let set = format!(
             "<instance_attributes id='near' score='9'><rule id='r'><expression id='e' \

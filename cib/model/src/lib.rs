@@ -1,15 +1,13 @@
 //! The typed view of a CIB.
 //!
-//! [`Model::from_doc`] turns the tree into plain data: options, nodes, resource definitions,
-//! constraints, rules, and the recorded status. It is total: whatever is wrong in a CIB becomes a
-//! [`Note`], never an error, because a cluster must go on with what it can make out. The daemon's
-//! machines in `crm/` look at no XML attribute of a CIB by name, only at what this crate makes of it.
-//! (The tools, the web server and the record of changes do so, and `crm/remote` does to learn the DC
-//! of a Pacemaker cluster.)
+//! [`Model::from_doc`] turns the tree into plain data: options, nodes, resource definitions, constraints,
+//! rules and the recorded status. It never fails: problems in a CIB become [`Note`]s, because a cluster must
+//! keep running with the parts it can parse. The daemon's state machines in `crm/` use only this crate's
+//! types and never read CIB XML attributes by name. (The tools, the web server and the change log do, as does
+//! `crm/remote` to find the DC of a Pacemaker cluster.)
 //!
-//! Values of configured names (parameters, meta-attributes, node attributes) stay text in
-//! [`Attrs`], since agents define them; everything the cluster itself interprets is an enum or a
-//! number here.
+//! Parameters, meta-attributes and node attributes remain strings in [`Attrs`], since agents define them.
+//! Everything the cluster itself interprets is an enum or a number.
 
 #![forbid(unsafe_code)]
 
@@ -93,9 +91,8 @@ pub use text::{
 pub use time::{Time, ctime_text, parse_duration_seconds, parse_interval_ms};
 pub use unsupported::unsupported;
 
-/// The longest exit reason of an agent that is kept, in bytes: all nodes store and log it.
+/// Maximum length of an agent's exit reason, in bytes. All nodes store and log it.
 pub const EXIT_REASON_MAX: usize = 1024;
 
-/// The feature set (`crm_feature_set`) of plans, histories and CIBs, in Pacemaker's numbering: that of
-/// its release 3.0.
+/// The feature set (`crm_feature_set`) of plans, histories and CIBs. Matches Pacemaker 3.0.
 pub const FEATURE_SET: &str = "3.20.5";

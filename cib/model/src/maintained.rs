@@ -1,5 +1,4 @@
-//! What the cluster itself maintains in a CIB, read without the rest of it: the counterpart of
-//! [`crate::write`].
+//! Reads the cluster-maintained parts of a CIB without parsing the rest; the counterpart of [`crate::write`].
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::write::{
     ResourceRecord,
 };
 
-/// The policy engine makes no more containers than this for a bundle.
+/// The policy engine's limit on containers per bundle.
 const REPLICAS_MAX: i32 = 1000;
 
 /// One `<node_state>`.
@@ -26,7 +25,6 @@ impl<'a> RecordedNode<'a> {
         status.flat_map(|status| status.children_named("node_state")).map(RecordedNode)
     }
 
-    /// The node's id.
     pub fn id(self) -> Option<&'a str> {
         self.0.attr("id")
     }
@@ -41,7 +39,7 @@ impl<'a> RecordedNode<'a> {
         self.0.attr("node_in_maintenance") == Some("1")
     }
 
-    /// Its operation history, by resource.
+    /// The node's operation history, by resource.
     pub fn history(self) -> BTreeMap<String, ResourceRecord> {
         let resources = self.0.child("lrm").and_then(|lrm| lrm.child("lrm_resources"));
         let all = resources.into_iter().flat_map(|all| all.children_named("lrm_resource"));
@@ -49,17 +47,16 @@ impl<'a> RecordedNode<'a> {
             .collect()
     }
 
-    /// Whether it has been a member.
+    /// Whether the node has been a member.
     pub fn was_member(self) -> bool {
         self.0.attr("in_ccm").is_some() || self.0.child("lrm").is_some()
     }
 
-    /// Whether it left in good order, or its fence was confirmed.
+    /// Whether the node left cleanly or was confirmed fenced.
     pub fn is_expected_down(self) -> bool {
         self.0.attr("expected") == Some("down")
     }
 
-    /// Its transient attributes.
     pub fn transient_attributes(self) -> impl Iterator<Item = TransientAttribute<'a>> {
         let parts = self.0.children_named("transient_attributes").flat_map(Node::children);
         let blocks =
@@ -71,7 +68,7 @@ impl<'a> RecordedNode<'a> {
         })
     }
 
-    /// The names and values of its transient attributes.
+    /// The names and values of the node's transient attributes.
     pub fn transient_values(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let parts = self.0.children_named("transient_attributes").flat_map(Node::descendants);
         let pairs = parts.filter(|part| part.name() == "nvpair");
@@ -99,7 +96,7 @@ fn resource_record(entry: Node<'_>) -> ResourceRecord {
     }
 }
 
-/// Reads what [`crate::write`] has written.
+/// Parses an entry written by [`crate::write`].
 fn operation_record(op: Node<'_>) -> OperationRecord {
     let owned = |name: &str| op.attr(name).map(str::to_owned);
     let text = |name: &str| owned(name).unwrap_or_default();
@@ -109,7 +106,7 @@ fn operation_record(op: Node<'_>) -> OperationRecord {
         let names = op.attr(names)?.split_whitespace().map(str::to_owned).collect();
         Some(ParameterDigest { names, digest: owned(digest)? })
     };
-    // One that is under way has the number -1.
+    // A pending operation has call id -1.
     let call = op.attr("call-id").and_then(|call| call.parse().ok());
     OperationRecord {
         operation: text("operation"),
@@ -134,10 +131,10 @@ fn operation_record(op: Node<'_>) -> OperationRecord {
     }
 }
 
-/// A node that runs resources without being a member, as it is configured.
+/// A configured node that runs resources without being a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoteNode {
-    /// Its name, which is also the id of the resource that connects to it.
+    /// The node name, which is also the id of its connection resource.
     pub name: String,
     /// Whether it is a guest node: one that runs inside another resource.
     pub is_guest: bool,
@@ -145,7 +142,7 @@ pub struct RemoteNode {
     pub in_bundle: bool,
 }
 
-/// The remote and guest nodes in the configuration of a `<cib>` element, in its order.
+/// The remote and guest nodes of a `<cib>` element, in configuration order.
 pub fn remote_nodes(cib: Node<'_>) -> impl Iterator<Item = RemoteNode> {
     let resources = crate::section(cib, "resources");
     resources.into_iter().flat_map(|top| {
@@ -193,24 +190,23 @@ fn is_connection(element: Node<'_>) -> bool {
 /// A transient attribute of a node in the CIB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransientAttribute<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// The id of its block.
+    /// The id of the enclosing block.
     pub set: Option<&'a str>,
-    /// Whether it is a capacity of the node.
+    /// Whether this is a utilization attribute.
     pub utilization: bool,
 }
 
-/// What a patchset changes in the parts that the cluster maintains.
+/// Which cluster-maintained parts a patchset changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MaintainedChange {
     /// Transient attributes.
     pub attributes: bool,
     /// Tickets.
     pub tickets: bool,
-    /// Entries of an operation history were deleted, and nothing else about their node.
+    /// Operation history entries were deleted, with no other change to their node.
     pub history_deleted: bool,
-    /// Quorum, the DC or anything else about a node.
+    /// Quorum, the DC or any other node state.
     pub state: bool,
 }
 
@@ -246,19 +242,19 @@ impl MaintainedChange {
 /// A transient attribute that a patchset creates, changes or deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttributeEdit<'a> {
-    /// The id of its node.
+    /// The node id.
     pub node: &'a str,
-    /// The id of its block.
+    /// The block id.
     pub set: &'a str,
-    /// Its own id.
+    /// The attribute id.
     pub id: &'a str,
-    /// Its name and new value; `None` if it is deleted.
+    /// The name and new value; `None` if deleted.
     pub pair: Option<(&'a str, &'a str)>,
 }
 
 impl<'a> AttributeEdit<'a> {
-    /// The edits in a patchset; `None` if it changes the nodes' states in other ways than in single
-    /// attributes and history entries.
+    /// The edits in a patchset; `None` if it changes any node state other than single attributes and history
+    /// entries.
     pub fn all(patch: Node<'a>) -> Option<Vec<AttributeEdit<'a>>> {
         let mut edits = Vec::new();
         for change in patch.children_named("change") {

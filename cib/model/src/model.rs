@@ -1,4 +1,4 @@
-//! The whole of a CIB.
+//! The typed model of a whole CIB.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -28,30 +28,25 @@ pub enum NodeType {
 /// One `<node>`.
 #[derive(Clone, Debug)]
 pub struct NodeDef {
-    /// Its id.
     pub id: Str,
-    /// Its name.
     pub name: Str,
-    /// Its type; `None` if that is not known.
+    /// `None` if the type is unknown.
     pub kind: Option<NodeType>,
-    /// A score for everything on it.
+    /// A score added for every resource on this node.
     pub score: i32,
     /// Permanent attributes.
     pub attrs: Blocks,
-    /// What it has to offer.
+    /// The node's capacities.
     pub utilization: Blocks,
 }
 
 /// One `<ticket_state>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TicketState {
-    /// Its id.
     pub id: Str,
-    /// Whether it is granted.
     pub granted: bool,
-    /// Whether it is in standby.
     pub standby: bool,
-    /// When it was granted last, seconds since the epoch.
+    /// When the ticket was last granted, in seconds since the epoch.
     pub last_granted: Option<i64>,
     /// All attributes.
     pub attrs: Vec<(Str, Str)>,
@@ -60,17 +55,15 @@ pub struct TicketState {
 /// The configuration in a CIB as typed data.
 #[derive(Clone, Debug)]
 pub struct Configuration {
-    /// Cluster options.
     pub options: Options,
-    /// Configured nodes.
     pub nodes: Vec<NodeDef>,
-    /// Nodes that exist because a resource makes them, in order of appearance.
+    /// Nodes created by resources, in order of appearance.
     pub resource_nodes: Vec<Str>,
     /// Resources in configuration order; connections of guest nodes are added at the end.
     pub resources: Vec<Arc<ResourceDef>>,
     /// Names of templates.
     pub templates: Vec<Str>,
-    /// Tags with what they name.
+    /// Tags and the ids they refer to.
     pub tags: Vec<(Str, Vec<Str>)>,
     /// Constraints in configuration order.
     pub constraints: Vec<Constraint>,
@@ -78,34 +71,33 @@ pub struct Configuration {
     pub rsc_defaults: Blocks,
     /// Defaults of operations' meta-attributes.
     pub op_defaults: Blocks,
-    /// Whether some device or resource says that nodes need to be unfenced.
+    /// Whether any device or resource requires unfencing.
     pub unfencing: bool,
     /// When a rule's outcome changes next.
     pub next_change: NextChange,
-    /// What is wrong with it.
+    /// Problems in the configuration.
     notes: Vec<Note>,
 }
 
-/// A CIB as typed data. The fields of its [`Configuration`] are used as if they were its own.
+/// A CIB as typed data. Dereferences to its [`Configuration`].
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// The time that was assumed for the options.
+    /// The time at which the options were evaluated.
     pub now: Time,
     /// Feature set of the writer.
     pub feature_set: Option<Str>,
     /// Whether the partition has quorum.
     pub have_quorum: bool,
-    /// Whether the loss of quorum calls for fencing even so.
+    /// Whether `no-quorum-policy=fence` applies although the partition has no quorum.
     pub no_quorum_panic: bool,
     /// Id of the DC.
     pub dc_uuid: Option<Str>,
-    /// Most CIBs have the same one as the CIB before.
+    /// Shared, because successive CIBs usually have the same configuration.
     pub(crate) configuration: Arc<Configuration>,
     /// States of nodes, in document order.
     pub node_states: Vec<NodeState>,
-    /// States of tickets.
     pub tickets: Vec<TicketState>,
-    /// What is wrong with the CIB.
+    /// Problems in the CIB.
     pub notes: Vec<Note>,
 }
 
@@ -118,7 +110,7 @@ impl Deref for Model {
 }
 
 impl DerefMut for Model {
-    /// If other models have the same configuration, this one gets its own.
+    /// Copy-on-write: clones a configuration that is shared with other models.
     fn deref_mut(&mut self) -> &mut Configuration {
         Arc::make_mut(&mut self.configuration)
     }
@@ -199,15 +191,15 @@ impl Configuration {
 }
 
 impl Model {
-    /// Reads a whole CIB. `now` decides about rules in cluster options, and what a time of day
-    /// without a date means. The document is kept: what is seldom asked of a history is read from it
-    /// then. One of an older schema is upgraded first, so that everybody who plans reads the same.
+    /// Reads a whole CIB. `now` is used for rules in cluster options and for times without a date. The
+    /// document is retained so that rarely used history fields can be read lazily. A CIB with an older schema
+    /// is upgraded first, so that all planners see the same input.
     pub fn from_doc(doc: &Arc<Doc>, now: Time) -> Model {
         let doc = &cib_schema::latest(doc);
         Model::new(Arc::new(Configuration::read(doc.root(), now)), doc, now)
     }
 
-    /// Reads all but the configuration, which is that of the same CIB.
+    /// Reads everything except the configuration, which must come from the same CIB.
     pub(crate) fn new(configuration: Arc<Configuration>, doc: &Arc<Doc>, now: Time) -> Model {
         let root = doc.root();
         let reader = Reader::new(root, now);
@@ -253,7 +245,7 @@ impl Model {
 
 /// The connection resource of the guest node that a primitive runs, if it does.
 fn guest_connection(def: &ResourceDef) -> Option<ResourceDef> {
-    // Rules do not count here: whether a node exists must not depend on the time.
+    // Ignore rules, because a node's existence must not depend on the time.
     let mut found = Attrs::new();
     for block in def.meta.0.iter().rev() {
         for pair in &block.pairs {
@@ -270,8 +262,8 @@ fn guest_connection(def: &ResourceDef) -> Option<ResourceDef> {
     ))
 }
 
-/// The connection resource of a node that another resource (`container`) makes. `allow_migrate`
-/// and `is_managed`, start time-out, address and port are set where given.
+/// The connection resource of a node created by another resource (`container`). Sets `allow_migrate`,
+/// `is_managed`, start timeout, address and port if given.
 pub(crate) fn remote_connection(
     name: &str,
     container: Option<&str>,
@@ -315,8 +307,7 @@ pub fn has_resource_value(cib: Node<'_>, value: &str) -> bool {
     all.any(|element| element.attr("value") == Some(value))
 }
 
-/// The cluster options of a `<cib>` element, with blocks in their order and rules at this time, as
-/// [`Model::from_doc`] has them.
+/// The cluster options of a `<cib>` element at `now`, evaluated as in [`Model::from_doc`].
 pub fn cluster_options(cib: Node<'_>, now: Time) -> Options {
     let reader = Reader::new(cib, now);
     let config = crate::section(cib, "crm_config");
@@ -328,8 +319,8 @@ pub fn depends_on_time(cib: Node<'_>) -> bool {
     cib.doc().names().any(|name| name == "date_expression")
 }
 
-/// Whether access control is on (`enable-acl`). A block of options counts whatever its rule says:
-/// all members have to decide the same, whenever they do.
+/// Whether access control is on (`enable-acl`). Rules on option blocks are ignored, because all members must
+/// get the same result at any time.
 pub fn has_access_control(cib: Node<'_>) -> bool {
     let reader = Reader::new(cib, Time::from_epoch(0));
     let config = crate::section(cib, "crm_config");

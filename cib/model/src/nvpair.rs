@@ -8,39 +8,36 @@ use crate::reader::Reader;
 use crate::rule::{NextChange, Rule, RuleInput};
 use crate::score::parse_score;
 
-/// The number of pairs from which on a table of their names pays off.
+/// Number of pairs above which a hash set of names pays off.
 const MANY: usize = 64;
 
 /// One `<nvpair>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Nvpair {
-    /// Name.
     pub name: Str,
-    /// Value; `#default` takes an earlier setting back.
+    /// `#default` resets an earlier setting.
     pub value: Str,
 }
 
 /// One `<meta_attributes>`, `<instance_attributes>`, `<utilization>` or `<cluster_property_set>`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Block {
-    /// Its id.
     pub id: Str,
-    /// Blocks of higher score count first.
+    /// Blocks with a higher score take precedence.
     pub score: i32,
-    /// Under which condition it applies.
+    /// The condition under which the block applies.
     pub rule: Option<Rule>,
     /// The pairs, in document order.
     pub pairs: Vec<Nvpair>,
 }
 
-/// The blocks of one kind under one element, in the order in which they are to be applied: the
-/// first setting of a name counts.
+/// The blocks of one kind under one element, in order of precedence: the first setting of a name wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Blocks(pub Vec<Block>);
 
 impl Blocks {
-    /// Reads the children of `parent` called `kind`. A block with id `first` goes before all.
-    /// Of blocks with equal score the later one in the document goes first.
+    /// Reads the `kind` children of `parent`. The block with id `first` sorts first. At equal score, the
+    /// later block in the document sorts first.
     pub(crate) fn read(reader: &Reader<'_>, parent: Node<'_>, kind: &str, first: &str) -> Blocks {
         let mut blocks: Vec<Block> = parent
             .children_named(kind)
@@ -52,9 +49,9 @@ impl Blocks {
         Blocks(blocks)
     }
 
-    /// Adds what applies to `into`, where names that are there already stay as they are.
+    /// Adds the applicable pairs to `into` without overwriting existing names.
     pub fn unpack(&self, input: &RuleInput<'_>, into: &mut Attrs, next: &mut NextChange) {
-        // Looking through all names for each pair would take long with thousands of them.
+        // A linear search per pair would be slow with thousands of pairs.
         let many = self.0.iter().map(|block| block.pairs.len()).sum::<usize>() > MANY;
         let mut names: FxHashSet<Str> = FxHashSet::default();
         if many {
@@ -78,12 +75,11 @@ impl Blocks {
         }
     }
 
-    /// Whether what applies depends on anything.
+    /// Whether any block has a rule.
     pub fn have_rules(&self) -> bool {
         self.0.iter().any(|block| block.rule.is_some())
     }
 
-    /// Whether there is no block.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Cluster options with their defaults. What else can be set in a CIB is in `settings`.
+//! Cluster options and their defaults. Other CIB settings are in `settings`.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::score::{HealthScores, INFINITY, parse_score};
 use crate::text::{eq_ci, is_true, parse_bool, scan_int};
 use crate::time::{Time, is_interval, parse_interval_ms};
 
-/// How the text of an option is checked.
+/// How an option's value is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Check {
     Any,
     Bool,
     Duration,
-    /// A duration for which ISO 8601 is valid, and ignored.
+    /// A duration for which ISO 8601 is accepted but ignored.
     PlainDuration,
-    /// Plain durations, each perhaps after the name of a node and a colon.
+    /// Plain durations, each with an optional `node:` prefix.
     Delays,
     Integer,
     /// An integer that is not negative.
@@ -30,43 +30,40 @@ pub(crate) enum Check {
     OneOf(&'static [&'static str]),
 }
 
-/// A cluster option, or something else that can be set in a CIB.
+/// The definition of a cluster option or another CIB setting.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionDef {
-    /// Its name.
     pub name: &'static str,
-    /// A name that it had in earlier releases and is still taken under.
+    /// A legacy name that is still accepted.
     pub former: Option<&'static str>,
-    /// Its value where none or an invalid one is set.
+    /// The value used if the option is unset or invalid.
     pub default: Option<&'static str>,
-    /// Who reads it.
+    /// The component that reads the option.
     pub part: Part,
-    /// What it is for.
+    /// Description for users.
     pub about: &'static str,
-    /// Whether it is for experts only.
     pub advanced: bool,
-    /// Why it has no effect; `None` if it is in force.
+    /// Why the option is ignored; `None` if it has an effect.
     pub idle: Option<&'static str>,
     check: Check,
 }
 
-/// The parts of the cluster that read options, as Pacemaker divides them.
+/// The components that read options, as divided in Pacemaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The one that plans.
+    /// Computes plans.
     Scheduler,
-    /// The one that carries plans out and knows who is there.
+    /// Executes plans and tracks membership.
     Controller,
-    /// The one that keeps the CIB.
+    /// Stores the CIB.
     Cib,
-    /// The one that runs the agents of resources.
+    /// Runs resource agents.
     Executor,
-    /// The one that runs the agents of fence devices.
+    /// Runs fence agents.
     Fencer,
 }
 
 impl Part {
-    /// What it is called.
     pub fn name(self) -> &'static str {
         match self {
             Part::Scheduler => "scheduler",
@@ -79,7 +76,7 @@ impl Part {
 }
 
 impl OptionDef {
-    /// Its type, in the words of agents' metadata.
+    /// The value type, as named in agent metadata.
     pub fn kind(&self) -> &'static str {
         match self.check {
             Check::Any | Check::Date | Check::Delays => "string",
@@ -91,7 +88,7 @@ impl OptionDef {
         }
     }
 
-    /// The values to choose from, if it is that kind of option.
+    /// The allowed values of an enumerated option.
     pub fn choices(&self) -> &'static [&'static str] {
         match self.check {
             Check::OneOf(list) => list,
@@ -99,7 +96,7 @@ impl OptionDef {
         }
     }
 
-    /// The unit of a value without one.
+    /// The default unit of the value.
     pub fn unit(&self) -> Option<&'static str> {
         match self.check {
             Check::Duration | Check::PlainDuration => Some("seconds"),
@@ -108,7 +105,7 @@ impl OptionDef {
         }
     }
 
-    /// Whether this value means the same as none.
+    /// Whether this value is equivalent to leaving the option unset.
     pub fn is_default(&self, value: &str) -> bool {
         let Some(default) = self.default else { return value.is_empty() };
         match self.check {
@@ -121,7 +118,7 @@ impl OptionDef {
         }
     }
 
-    /// How a valid value is read, if that is not what it says.
+    /// How a valid value is interpreted, if that differs from what was written.
     pub(crate) fn misreading(&self, value: &str) -> Option<String> {
         match self.check {
             _ if !self.check.accepts(value) => None,
@@ -137,9 +134,9 @@ impl OptionDef {
         }
     }
 
-    /// What the value has to be, if it is not; the default applies then.
+    /// For an invalid value, describes what is expected. The default applies in that case.
     pub(crate) fn objection(&self, value: &str) -> Option<String> {
-        // Both words take an earlier setting back.
+        // Both keywords reset an earlier setting.
         let is_default = ["default", "#default"].iter().any(|word| eq_ci(word, value));
         if is_default || self.check.accepts(value) {
             return None;
@@ -374,7 +371,7 @@ impl Check {
 /// What to do with resources in a partition without quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoQuorumPolicy {
-    /// Keep what runs, start nothing.
+    /// Keep running resources, but start none.
     Freeze,
     /// Stop everything.
     Stop,
@@ -382,7 +379,7 @@ pub enum NoQuorumPolicy {
     Demote,
     /// Fence all nodes of the partition.
     Fence,
-    /// Go on as if there were quorum.
+    /// Continue as if quorate.
     Ignore,
 }
 
@@ -393,22 +390,22 @@ pub struct Options {
 }
 
 impl Options {
-    /// Options from name/value pairs; names of earlier releases are understood.
+    /// Builds options from name/value pairs, accepting legacy names.
     pub fn new(set: Attrs) -> Options {
         Options { set }
     }
 
-    /// What is set under exactly this name, valid or not.
+    /// The unvalidated value set under exactly this name.
     pub fn raw(&self, name: &str) -> Option<&str> {
         self.set.get(name)
     }
 
-    /// Everything that is set, in order.
+    /// All configured pairs, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&Str, &Str)> {
         self.set.iter()
     }
 
-    /// The effective value: what is set and valid, else the default.
+    /// The effective value: the configured one if valid, otherwise the default.
     pub fn get(&self, name: &str) -> Option<&str> {
         let Some(def) = OPTIONS.iter().find(|o| o.name == name) else { return self.set.get(name) };
         let set = self.set.get(def.name).or_else(|| self.set.get(def.former?));
@@ -438,8 +435,8 @@ impl Options {
         self.get(name).and_then(parse_score).unwrap_or(0)
     }
 
-    /// `fencing-watchdog-timeout`: how long to wait for the watchdog of a lost node. `None` if that
-    /// does not count as fencing, zero for as long as the node needs (a negative value).
+    /// `fencing-watchdog-timeout`: how long to wait for a lost node's watchdog. `None` if watchdog fencing is
+    /// off; zero (for a negative value) to use the node's own timeout.
     pub fn watchdog_timeout(&self) -> Option<Duration> {
         let text = self.get("fencing-watchdog-timeout")?.trim();
         if text.starts_with('-') {
@@ -460,7 +457,7 @@ impl Options {
         }
     }
 
-    /// What the health words are worth under the configured strategy.
+    /// The scores of `red`, `yellow` and `green` under the configured strategy.
     pub fn health_scores(&self) -> HealthScores {
         match self.get("node-health-strategy").map(str::to_ascii_lowercase).as_deref() {
             Some("migrate-on-red") => HealthScores { red: -INFINITY, yellow: 0, green: 0 },
@@ -475,8 +472,8 @@ impl Options {
     }
 }
 
-/// Whether a patchset leaves all [`OPTIONS`] as they were; `cib` is the result. That is so for every other name in
-/// `crm_config` and for other sections, unless there are rules, or something can refer to another element.
+/// Whether a patchset leaves all [`OPTIONS`] unchanged; `cib` is the patched CIB. This holds for other names
+/// in `crm_config` and for other sections, unless the CIB may contain rules or references.
 pub fn keeps_options(patch: Node<'_>, cib: Node<'_>) -> bool {
     let refers = cib.doc().names().any(|name| name == "id-ref");
     !refers && !has_rules(cib) && patch.children_named("change").all(is_of_no_option)
@@ -498,7 +495,7 @@ fn is_of_no_option(change: Node<'_>) -> bool {
     let is_of_value = |list: Node<'_>| list.children().all(|a| a.attr("name") == Some("value"));
     let pair = match operation {
         Some("create") => change.children().next(),
-        // Another name may have been one of them before.
+        // If the name itself changed, the old one may have been an option.
         Some("modify") if change.child("change-list").is_some_and(is_of_value) => {
             change.child("change-result").and_then(|result| result.children().next())
         }

@@ -1,4 +1,4 @@
-//! Access to the document while it is being read: references, templates, and what is wrong.
+//! Parsing context: resolves references and templates, and collects problems.
 
 use std::cell::RefCell;
 
@@ -8,16 +8,15 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::attrs::Str;
 use crate::time::Time;
 
-/// Something wrong in a configuration.
+/// A problem in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// Whether it makes part of the configuration void (rather than being merely odd).
+    /// Whether the problem invalidates part of the configuration, as opposed to a warning.
     pub error: bool,
-    /// What it is.
     pub text: String,
 }
 
-/// Looks things up in the document while it is read.
+/// Lookup state used while reading a document.
 pub(crate) struct Reader<'a> {
     pub(crate) now: Option<Time>,
     root: Node<'a>,
@@ -39,7 +38,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Text that a configuration has many times: names, and values of few kinds.
+    /// Interns strings that occur often: names and common values.
     pub(crate) fn common(&self, text: &str) -> Str {
         let mut texts = self.texts.borrow_mut();
         if let Some(known) = texts.get(text) {
@@ -54,7 +53,7 @@ impl<'a> Reader<'a> {
         self.notes.borrow_mut().push(Note { error: true, text });
     }
 
-    /// The element itself, or what its `id-ref` names: an element of the same name.
+    /// Resolves an `id-ref` to an element of the same name; without one, returns the element itself.
     pub(crate) fn resolve<'n>(&self, node: Node<'n>) -> Option<Node<'n>>
     where
         'a: 'n,
@@ -84,7 +83,7 @@ impl<'a> Reader<'a> {
         found
     }
 
-    /// What was found wrong so far.
+    /// The problems found so far.
     pub(crate) fn into_notes(self) -> Vec<Note> {
         self.notes.into_inner()
     }

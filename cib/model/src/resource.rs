@@ -20,24 +20,23 @@ pub enum ResourceKind {
     Group,
     /// A primitive or group that runs several times.
     Clone,
-    /// Containers, each perhaps with an instance of a primitive inside.
+    /// Containers, each optionally running an instance of a primitive.
     Bundle,
 }
 
-/// What agents of a class can be used for.
+/// The capabilities of an agent class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AgentClass {
-    /// They come from different providers.
+    /// Agents have a provider.
     pub provider: bool,
-    /// Clones of them may be unique.
+    /// Clones may be globally unique.
     pub unique: bool,
-    /// Clones of them may be promotable.
+    /// Clones may be promotable.
     pub promotable: bool,
-    /// They are fencing devices, with parameters that the fencer interprets.
+    /// Agents are fence devices, with parameters that the fencer interprets.
     pub fencing: bool,
 }
 
-/// What agents of a class can be used for.
 pub fn capabilities(class: Option<&str>) -> AgentClass {
     match class {
         Some(c) if eq_ci(c, "ocf") => {
@@ -53,23 +52,19 @@ pub fn capabilities(class: Option<&str>) -> AgentClass {
 /// One `<op>`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OpDef {
-    /// Its id.
     pub id: Option<Str>,
-    /// Name of the operation.
     pub name: Str,
-    /// Interval in milliseconds, 0 where it does not recur.
+    /// Interval in milliseconds; 0 for a non-recurring operation.
     pub interval_ms: u32,
-    /// Whether it is switched on, where that is said.
     pub enabled: Option<bool>,
     /// The role in which it runs, as written.
     pub role: Option<Str>,
-    /// Time-out as written in the element.
+    /// The timeout, as written in the element.
     pub timeout: Option<Str>,
     /// What to do on failure, as written in the element.
     pub on_fail: Option<Str>,
-    /// All of the element's attributes: they count as meta-attributes.
+    /// All XML attributes, which count as meta-attributes.
     pub attrs: Vec<(Str, Str)>,
-    /// Meta-attributes.
     pub meta: Blocks,
     /// Parameters for this operation only.
     pub params: Blocks,
@@ -78,9 +73,7 @@ pub struct OpDef {
 /// The configuration of one resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ResourceDef {
-    /// What it is.
     pub kind: ResourceKind,
-    /// Its id.
     pub id: Str,
     /// Class of the agent, for primitives.
     pub class: Option<Str>,
@@ -88,40 +81,35 @@ pub struct ResourceDef {
     pub provider: Option<Str>,
     /// Name of the agent.
     pub agent: Option<Str>,
-    /// A note for people.
     pub description: Option<Str>,
-    /// The element's attributes: they count as meta-attributes.
+    /// The XML attributes, which count as meta-attributes.
     pub attrs: Vec<(Str, Str)>,
-    /// Meta-attributes.
     pub meta: Blocks,
-    /// Parameters.
     pub params: Blocks,
-    /// What it needs of a node.
+    /// The node capacity that the resource requires.
     pub utilization: Blocks,
-    /// Operations.
     pub ops: Vec<OpDef>,
-    /// The template that it is made from.
+    /// The template that the resource is based on.
     pub template: Option<Str>,
-    /// Members of a group; what a clone or bundle holds.
+    /// The members of a group, or the contents of a clone or bundle.
     pub children: Vec<Arc<ResourceDef>>,
     /// The container, network and storage of a bundle.
     pub bundle: Option<Box<BundleDef>>,
 }
 
-/// A directory of the host that a container sees.
+/// A host directory mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     /// Path on the host.
     pub source: Str,
     /// Path in the container.
     pub target: Str,
-    /// Options.
     pub options: Option<Str>,
     /// Whether each replica has its own directory below `source`.
     pub per_replica: bool,
 }
 
-/// A port of the host that is passed to a container.
+/// A host port forwarded to a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortMapping {
     /// Port or range on the host.
@@ -130,7 +118,7 @@ pub struct PortMapping {
     pub target: Str,
 }
 
-/// What a bundle is made of.
+/// A bundle's container, network and storage settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BundleDef {
     /// `docker` or `podman`.
@@ -141,15 +129,13 @@ pub struct BundleDef {
     pub replicas: i32,
     /// How many of them may run on one host.
     pub replicas_per_host: i32,
-    /// What is run in the container.
     pub run_command: Option<Str>,
     /// Further options for the container runtime.
     pub options: Option<Str>,
-    /// The image.
     pub image: Option<Str>,
     /// Network of the containers.
     pub network: Option<Str>,
-    /// First address that is handed out.
+    /// First address to assign.
     pub ip_range_start: Option<Str>,
     /// Netmask of the addresses.
     pub host_netmask: Option<Str>,
@@ -157,16 +143,14 @@ pub struct BundleDef {
     pub host_interface: Option<Str>,
     /// Port at which the remote executor listens.
     pub control_port: Option<Str>,
-    /// Whether containers know each other's names.
+    /// Whether containers can resolve each other's names.
     pub add_host: bool,
-    /// Ports.
     pub ports: Vec<PortMapping>,
-    /// Directories.
     pub mounts: Vec<Mount>,
 }
 
 impl ResourceDef {
-    /// A primitive made up by the cluster.
+    /// An implicit primitive created by the cluster.
     pub fn primitive(id: &str, class: &str, provider: &str, agent: &str) -> ResourceDef {
         let attrs = [("id", id), ("class", class), ("provider", provider), ("type", agent)];
         let some = |v: &str| (!v.is_empty()).then(|| Str::from(v));
@@ -198,7 +182,7 @@ impl ResourceDef {
         is(&self.agent, "remote") && is(&self.class, "ocf") && is(&self.provider, "pacemaker")
     }
 
-    /// Reads a resource element; `None` if it is not a resource or cannot be one.
+    /// Reads a resource element; `None` if it is not a valid resource.
     pub(crate) fn read(reader: &Reader<'_>, node: Node<'_>) -> Option<ResourceDef> {
         let id = node.attr("id").filter(|id| !id.is_empty())?;
         let kind = match node.name() {
@@ -291,7 +275,7 @@ fn read_blocks(
 ) -> Blocks {
     let mut blocks = Blocks::read(reader, node, kind, "");
     if let Some(template) = template {
-        // The resource's own blocks go first at equal score.
+        // At equal score, the resource's own blocks take precedence.
         blocks.0.extend(Blocks::read(reader, template, kind, "").0);
         blocks.0.sort_by_key(|b| -i64::from(b.score));
     }
@@ -315,14 +299,14 @@ fn read_ops(reader: &Reader<'_>, node: Node<'_>, template: Option<Node<'_>>) -> 
     own
 }
 
-/// The role that tells operations of one name apart when a resource overrides its template.
+/// The role that distinguishes same-named operations when a resource overrides its template.
 fn op_role(op: &OpDef) -> Option<Role> {
     let role = op.role.as_deref().and_then(Role::parse)?;
     (!matches!(role, Role::Started | Role::Unpromoted)).then_some(role)
 }
 
 fn read_op(reader: &Reader<'_>, node: Node<'_>) -> OpDef {
-    // But for its id, others have the same.
+    // Intern all values except the id, which is unique.
     let attr = |(name, value): (&str, &str)| match name {
         "id" => (reader.common(name), Str::from(value)),
         _ => (reader.common(name), reader.common(value)),
@@ -344,7 +328,7 @@ fn read_op(reader: &Reader<'_>, node: Node<'_>) -> OpDef {
 }
 
 impl OpDef {
-    /// An operation made up by the cluster.
+    /// An implicit operation created by the cluster.
     pub fn made_up(prefix: &str, name: &str, interval: &str, timeout: Option<&str>) -> OpDef {
         let id: Str = format!("{prefix}-{name}-{interval}").into();
         let mut attrs: Vec<(Str, Str)> = vec![
@@ -367,7 +351,6 @@ impl OpDef {
         }
     }
 
-    /// Whether it is switched off.
     pub fn disabled(&self) -> bool {
         self.enabled == Some(false)
     }

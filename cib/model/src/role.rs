@@ -1,23 +1,20 @@
-//! What a resource does on a node.
+//! Resource roles.
 
-/// What a resource does, or is to do, on a node. Ordered by how much that is.
+/// A resource's current or target role on a node, ordered from least to most active.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Nothing is known, or no role is meant in particular.
+    /// Unknown or unspecified.
     #[default]
     Unknown,
-    /// Not running.
     Stopped,
-    /// Running.
     Started,
-    /// Running in the lesser of two roles.
+    /// A running promotable instance that is not promoted.
     Unpromoted,
-    /// Running in the greater of two roles.
     Promoted,
 }
 
 impl Role {
-    /// A role from its name in any case, also the names of earlier releases.
+    /// Parses a role name case-insensitively, including legacy names.
     pub fn parse(text: &str) -> Option<Role> {
         Some(match text.to_ascii_lowercase().as_str() {
             "stopped" => Role::Stopped,
@@ -28,7 +25,6 @@ impl Role {
         })
     }
 
-    /// Its name.
     pub fn text(self) -> &'static str {
         match self {
             Role::Unknown => "Unknown",

@@ -12,7 +12,7 @@ use crate::score::parse_score;
 use crate::text::{compare_versions, eq_ci, scan_int, scan_prefix};
 use crate::time::{Time, parse_interval_ms};
 
-/// When a rule's outcome will change next, in seconds since the epoch, as far as one was looked at.
+/// The earliest time at which an evaluated rule's result changes, in seconds since the epoch.
 pub type NextChange = Option<i64>;
 
 fn sooner(next: &mut NextChange, at: i64) {
@@ -21,7 +21,7 @@ fn sooner(next: &mut NextChange, at: i64) {
     }
 }
 
-/// What `%0` to `%9` stand for in rules of a constraint with a pattern.
+/// The values of `%0` to `%9` in the rules of a pattern constraint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Submatches(pub Vec<String>);
 
@@ -50,10 +50,10 @@ impl Submatches {
     }
 }
 
-/// What rules may look at. Whatever is `None` makes conditions on it fail.
+/// The inputs to rule evaluation. Conditions on a `None` field fail.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RuleInput<'a> {
-    /// The time to assume.
+    /// The evaluation time.
     pub now: Option<Time>,
     /// Attributes of the node in question.
     pub node_attrs: Option<&'a Attrs>,
@@ -81,32 +81,28 @@ pub enum Combine {
 /// A `<rule>`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    /// Its id.
     pub id: Str,
-    /// How its conditions are joined, `None` if that is not valid: the rule never holds.
+    /// `None` if the operator is invalid; the rule then never holds.
     pub combine: Option<Combine>,
-    /// The score that it gives, where it is used in a location constraint.
+    /// The score, for rules in location constraints.
     pub score: Option<Str>,
     /// The node attribute that holds the score.
     pub score_attribute: Option<Str>,
     /// The role that it applies to, as written.
     pub role: Option<Str>,
-    /// Its conditions.
     pub conditions: Vec<Condition>,
 }
 
 /// One condition of a rule.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Condition {
-    /// A rule within the rule.
+    /// A nested rule.
     Rule(Rule),
     /// A comparison with a node attribute.
     Attribute {
-        /// Name of the attribute.
         attribute: Str,
-        /// The comparison.
         op: Comparison,
-        /// Compared as what; `None` if that follows from the operation.
+        /// The comparison type; `None` to infer it from the operator.
         kind: Option<ValueKind>,
         /// The value to compare with.
         value: Option<Str>,
@@ -125,7 +121,7 @@ pub enum Condition {
     Resource(Option<Str>, Option<Str>, Option<Str>),
     /// Name of the operation, and its interval in milliseconds where given.
     Operation(Str, Option<u32>),
-    /// Something not understood: never holds.
+    /// An unparsable condition, which never holds.
     Invalid,
 }
 
@@ -159,7 +155,7 @@ pub enum Comparison {
     Gte,
 }
 
-/// As what values are compared.
+/// The type used for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum ValueKind {
@@ -172,16 +168,16 @@ pub enum ValueKind {
 /// Where the value to compare with comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueSource {
-    /// It stands in the condition.
+    /// The value is a literal.
     Literal,
-    /// It names a parameter of the resource.
+    /// The value names a resource parameter.
     Param,
-    /// It names a meta-attribute of the resource.
+    /// The value names a resource meta-attribute.
     Meta,
 }
 
-/// Whether a CIB may have rules. Without any, what its configuration means depends neither on the time nor on
-/// node attributes.
+/// Whether a CIB may contain rules. Without rules, its configuration depends on neither the time nor node
+/// attributes.
 pub fn has_rules(cib: Node<'_>) -> bool {
     cib.doc().names().any(|name| name == "rule")
 }
@@ -238,7 +234,7 @@ impl Rule {
         self.role.as_deref().map_or(Ok(Role::Unknown), |r| Role::parse(r).ok_or(()))
     }
 
-    /// Whether the rule holds; times at which that changes lower `next`.
+    /// Evaluates the rule, lowering `next` to the next time its result changes.
     pub fn evaluate(&self, input: &RuleInput<'_>, next: &mut NextChange) -> bool {
         let Some(combine) = self.combine else { return false };
         if self.conditions.is_empty() {
@@ -472,8 +468,8 @@ fn parse_bounds(text: &str) -> Option<(Option<i64>, Option<i64>)> {
     }
 }
 
-/// Where `now` lies as the `<date_spec>` `node` sees it, by the first field that is out of its bounds;
-/// `None` if it cannot be read.
+/// Compares `now` with the `<date_spec>` `node` by the first out-of-range field; `None` if the spec is
+/// invalid.
 pub fn compare_date_spec(node: Node<'_>, now: Time) -> Option<Ordering> {
     let bounds = read_date_spec(node)?;
     Some(bounds.into_iter().map(|b| side(now, b)).find(|s| s.is_ne()).unwrap_or(Ordering::Equal))
@@ -600,6 +596,6 @@ fn scan_float(text: &str) -> Option<f64> {
         })
         .last()
         .map(|(i, _)| i + 1)?;
-    // Shorten until what is left is a number: "1e" begins with one.
+    // Find the longest prefix that parses, e.g. "1" in "1e".
     (1..=end).rev().find_map(|n| text.get(..n)?.parse().ok())
 }

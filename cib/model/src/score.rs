@@ -5,23 +5,20 @@ use crate::text::{eq_ci, scan_int};
 /// The score that means "must"; its negative means "must not".
 pub const INFINITY: i32 = 1_000_000;
 
-/// What the words `red`, `yellow` and `green` are worth, from the node health options.
+/// The scores of `red`, `yellow` and `green`, from the node health options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HealthScores {
-    /// Score of `red`.
     pub red: i32,
-    /// Score of `yellow`.
     pub yellow: i32,
-    /// Score of `green`.
     pub green: i32,
 }
 
-/// A score as configured; `None` if it is not one.
+/// Parses a score; `None` if it is invalid.
 pub fn parse_score(text: &str) -> Option<i32> {
     parse_score_with(text, HealthScores::default())
 }
 
-/// As [`parse_score`], where the health words may have values.
+/// Like [`parse_score`], with the given scores for the health colours.
 pub fn parse_score_with(text: &str, health: HealthScores) -> Option<i32> {
     match text {
         "-INFINITY" => Some(-INFINITY),
@@ -36,7 +33,7 @@ pub fn parse_score_with(text: &str, health: HealthScores) -> Option<i32> {
     }
 }
 
-/// Sum of two scores: minus infinity absorbs everything, plus infinity everything else.
+/// Adds two scores. Minus infinity wins over everything, plus infinity over finite scores.
 pub fn add_scores(a: i32, b: i32) -> i32 {
     if a <= -INFINITY || b <= -INFINITY {
         -INFINITY
@@ -47,7 +44,7 @@ pub fn add_scores(a: i32, b: i32) -> i32 {
     }
 }
 
-/// A score as people read it.
+/// Formats a score for display.
 pub fn readable_score(score: i32) -> String {
     if score >= INFINITY {
         "INFINITY".into()

@@ -1,16 +1,15 @@
-//! Which parameters are secret, by their names.
+//! Identifies secret parameters by name.
 
 use std::sync::LazyLock;
 
 use regex::{Regex, RegexBuilder};
 
-/// What the names of parameters with secret values contain: a regular expression, for names in
-/// upper and lower case. Whoever knows the SNMP community of a power switch can use it. A change that waits for
-/// its confirmation may contain any of them.
+/// Case-insensitive regular expression for the names of secret parameters. It includes the SNMP community,
+/// which grants control of a power switch, and unconfirmed changes, which may contain any secret.
 pub const SECRET_NAMES: &str =
     "passw|pswd|secret|token|credential|(?:private|access|api).?key|community|unconfirmed-change";
 
-/// What is shown in place of a secret value.
+/// The placeholder shown instead of a secret value.
 pub const HIDDEN: &str = "****";
 
 /// Whether a parameter with this name has a secret value, which must not be shown or logged.
@@ -31,7 +30,7 @@ mod tests {
         for name in ["passwd", "Password", "login_pswd", "api-token", "private_key", "privatekey"] {
             assert!(is_secret_name(name), "{name}");
         }
-        // Of fence devices.
+        // Fence device parameters.
         for name in ["community", "apikey", "access_key"] {
             assert!(is_secret_name(name), "{name}");
         }

@@ -1,4 +1,4 @@
-//! The parts of a configuration.
+//! Configuration sections.
 
 use cib_xml::Node;
 

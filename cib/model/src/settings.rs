@@ -1,8 +1,8 @@
-//! What can be set in a CIB besides cluster options, and which of it has no effect.
+//! CIB settings other than cluster options, and which of them have no effect.
 //!
-//! Nothing may be accepted and ignored in silence: what nobody reads is marked here with the
-//! reason, and [`without_effect`] finds it in a configuration. (A test checks that everything else
-//! is read: `crm/settings/tests/in_force.rs`.)
+//! No setting may be silently ignored. Unused settings are marked here with the reason, and
+//! [`without_effect`] finds them in a configuration. `crm/settings/tests/in_force.rs` checks that all others
+//! are read.
 
 use std::collections::BTreeMap;
 
@@ -173,7 +173,7 @@ macro_rules! device_action {
     };
 }
 
-/// Parameters of fence devices that are for the cluster, not for the agent.
+/// Fence device parameters that the cluster interprets instead of the agent.
 pub const FENCE_DEVICE: &[OptionDef] = &[
     plain("pcmk_host_argument")
         .about(Part::Fencer, "The parameter of the agent that gets the name of the node to fence")
@@ -243,7 +243,7 @@ pub const ALERT_META: &[OptionDef] = &[
     ),
 ];
 
-/// Attributes of the CIB's outermost element that are for users to set.
+/// User-settable attributes of the CIB's root element.
 pub const CIB: &[OptionDef] = &[
     plain("validate-with").about(Part::Cib, "The schema of the configuration"),
     option("admin_epoch", "0", Check::Integer)
@@ -255,7 +255,7 @@ pub const CIB: &[OptionDef] = &[
         .idle("passwords and the CIB would be readable on the network: use remote-tls-port"),
 ];
 
-/// Attributes of constraints and rules that nobody reads, each with the reason.
+/// Ignored attributes of constraints and rules, with the reason.
 pub const IDLE_ATTRIBUTES: &[(&str, &str)] = &[
     ("rsc-instance", "a constraint applies to all instances of a clone"),
     ("with-rsc-instance", "a constraint applies to all instances of a clone"),
@@ -266,42 +266,42 @@ pub const IDLE_ATTRIBUTES: &[(&str, &str)] = &[
     ("yearsdays", "days of the year are called yeardays"),
 ];
 
-/// Options that tools write and nobody has to read.
+/// Options that tools write as markers and that need no reader.
 const MARKS: [&str; 1] = ["last-lrm-refresh"];
 
-/// What a name-value pair is for, by the elements around it.
+/// The kind of a name-value pair, determined by its ancestors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Nothing that the cluster reads: agents and users choose the names.
+    /// Names chosen by agents and users, which the cluster does not interpret.
     Free,
     Option,
     Meta,
     Operation,
-    /// Parameters, some of which are for the cluster.
+    /// Parameters, some of which the cluster interprets.
     FenceDevice,
     Alert,
 }
 
-/// Where in a configuration something stands.
+/// A location in the configuration.
 #[derive(Clone, Copy)]
 struct Place<'a> {
     kind: Kind,
-    /// The closest resource around it, if any.
+    /// The nearest enclosing resource, if any.
     resource: Option<&'a str>,
     in_operation: bool,
     in_alert: bool,
 }
 
-/// What has no effect, with the reason, and whether that is an invalid value.
+/// Messages about ignored settings, each with whether the cause is an invalid value.
 type Found = BTreeMap<String, bool>;
 
-/// What has no effect in a CIB or in a part of one, unsupported resources included, each with the
-/// reason; a patchset is fine as well. `section` tells where the part belongs.
+/// Lists the ignored settings and unsupported resources in a CIB, CIB fragment or patchset, with reasons.
+/// `section` is the section that a fragment belongs to.
 pub fn without_effect(element: Node<'_>, section: Option<&str>) -> Vec<String> {
     find_idle(element, section).into_keys().collect()
 }
 
-/// Those of [`without_effect`] that have no effect because their value is not valid.
+/// The subset of [`without_effect`] that is caused by invalid values.
 pub fn invalid_values(cib: Node<'_>) -> Vec<String> {
     let found = find_idle(cib, None).into_iter().filter(|(_, invalid)| *invalid);
     found.map(|(text, _)| text).collect()
@@ -316,7 +316,7 @@ fn find_idle(element: Node<'_>, section: Option<&str>) -> Found {
 }
 
 impl<'a> Place<'a> {
-    /// The place inside of an element with this name.
+    /// The location inside an element with this name.
     fn enter(self, name: &str, element: Option<Node<'a>>) -> Place<'a> {
         let is_device = || element.and_then(|e| e.attr("class")) == Some("stonith");
         match name {
@@ -353,7 +353,7 @@ impl<'a> Place<'a> {
             }
         }
         found.extend(unsupported::reason(element).map(|text| (text, false)));
-        // In a patchset, the path tells where a changed element stands.
+        // In a patchset, the path locates the changed element.
         let path = element.attr("path").filter(|_| element.name() == "change").unwrap_or_default();
         let names = path.split('/').filter_map(|step| step.split('[').next());
         let inside = names.fold(self, |place, name| place.enter(name, None));
@@ -388,7 +388,7 @@ impl<'a> Place<'a> {
             return Some((sentence(&format!("{name}={value}"), &whose, why), false));
         }
         if let Some(def) = tables.iter().find_map(|table| find(table, name)) {
-            // Such a resource is named as a whole.
+            // Such a resource is reported as a whole instead.
             let named = name == "remote-node" && self.resource.is_some();
             return idle(def, name, value, &whose).filter(|_| !named);
         }
@@ -429,8 +429,8 @@ fn find<'a>(table: &'a [OptionDef], name: &str) -> Option<&'a OptionDef> {
     table.iter().find(|def| def.name == name || def.former == Some(name))
 }
 
-/// Why a setting has no effect, and whether that is because of its value. What says the same as the
-/// default needs no effect.
+/// Why a setting is ignored, and whether its value is the cause. A value equal to the default is not
+/// reported.
 fn idle(def: &OptionDef, name: &str, value: &str, whose: &str) -> Option<(String, bool)> {
     if let Some(how) = def.misreading(value).filter(|_| def.idle.is_none()) {
         return Some((format!("{name}={value} in {whose} {how}"), false));
@@ -533,7 +533,7 @@ mod tests {
             .for_each(|(text, start)| assert!(text.starts_with(start), "{text}"));
     }
 
-    /// What has no effect in a block of parameters of a fence device.
+    /// The ignored settings in a fence device's parameter block.
     fn of_device(block: &str) -> Vec<String> {
         let device = format!(
             "<primitive id='f' class='stonith' type='x'><instance_attributes id='a'>{block}\

@@ -32,7 +32,7 @@ pub enum ExecStatus {
 }
 
 impl ExecStatus {
-    /// From the number in the history; `None` if there is no such status.
+    /// Converts a recorded status code; `None` if it is unknown.
     pub fn from_code(code: i32) -> Option<ExecStatus> {
         Some(match code {
             -2 => ExecStatus::Unknown,
@@ -61,36 +61,36 @@ pub struct HistoryOp {
     pub interval_ms: u32,
     /// The exit status that was expected, from the transition key; -1 without a key.
     pub target_rc: i32,
-    /// Number of the call, -1 for a pending one.
+    /// Call id; -1 for a pending operation.
     pub call_id: i32,
     /// Exit status, if it is a number.
     pub rc: Option<i32>,
     /// Execution status as a number, if it is one.
     pub status: Option<i32>,
-    /// Its name, if it is a usual one.
+    /// The operation name, if it is a common one.
     usual: Option<&'static str>,
     /// See [`HistoryOp::is_last_failure`].
     last_failure: Option<bool>,
     recorded: Recorded,
 }
 
-/// An element of a history. Most of a CIB is history, and of most of that little is ever asked for:
-/// its words stay where they are.
+/// A handle to a history element. History makes up most of a CIB and is rarely read in full, so its strings
+/// stay in the document.
 #[derive(Clone)]
 struct Recorded {
     source: Arc<HistorySource>,
     element: NodeId,
 }
 
-/// The document that a history is read from, and where in it the names are that matter.
+/// The document that a history is read from, with the positions of the relevant attribute names.
 pub(crate) struct HistorySource {
     doc: Arc<Doc>,
     words: [Option<u32>; Word::NAMES.len()],
-    /// What the attribute of each name says, where that is asked for of every operation.
+    /// Maps each attribute name to its eagerly parsed field, if any.
     facts: Vec<Option<Fact>>,
 }
 
-/// Attributes that are kept as they are written.
+/// Attributes that are read lazily, as written.
 #[derive(Clone, Copy)]
 enum Word {
     Id,
@@ -121,7 +121,7 @@ enum Word {
 }
 
 impl Word {
-    /// What they are called in the CIB, in the order above.
+    /// The attribute names, in the order above.
     const NAMES: [&str; Word::ShutdownLock as usize + 1] = [
         "id",
         "operation",
@@ -151,11 +151,11 @@ impl Word {
     ];
 }
 
-/// What nearly all operations are, most frequent first: these are not looked up again.
+/// Common operation names, most frequent first. These need no later lookup.
 const USUAL: [&str; 7] =
     ["monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from"];
 
-/// Attributes of an `<lrm_rsc_op>` that are read at once.
+/// Attributes of an `<lrm_rsc_op>` that are parsed eagerly.
 #[derive(Clone, Copy)]
 enum Fact {
     Id,
@@ -218,7 +218,6 @@ impl fmt::Debug for Recorded {
 }
 
 impl HistoryOp {
-    /// Its id.
     pub fn id(&self) -> Option<&str> {
         self.recorded.word(Word::Id)
     }
@@ -233,7 +232,7 @@ impl HistoryOp {
         self.usual.or_else(|| self.recorded.word(Word::Operation))
     }
 
-    /// Key of the operation, or where an old entry has none, its id.
+    /// The operation key, or the id for old entries without one.
     pub fn key(&self) -> Option<&str> {
         self.recorded.word(Word::Key).filter(|key| !key.is_empty()).or_else(|| self.id())
     }
@@ -248,12 +247,12 @@ impl HistoryOp {
         self.recorded.word(Word::OnNode)
     }
 
-    /// Why it failed, in the agent's words.
+    /// The agent's failure message.
     pub fn exit_reason(&self) -> Option<&str> {
         self.recorded.word(Word::ExitReason)
     }
 
-    /// Whether its failure does not have the node fenced, because that has not helped elsewhere.
+    /// Whether fencing is withheld for this failure because it did not help on another node.
     pub fn is_fence_held(&self) -> bool {
         self.recorded.word(Word::FenceHeld) == Some("true")
     }
@@ -303,12 +302,12 @@ impl HistoryOp {
         self.recorded.word(Word::LastRcChange).and_then(scan_int)
     }
 
-    /// How long it took in milliseconds, as written.
+    /// Execution time in milliseconds, as written.
     pub fn exec_time(&self) -> Option<&str> {
         self.recorded.word(Word::ExecTime)
     }
 
-    /// How long it waited in milliseconds, as written.
+    /// Queue time in milliseconds, as written.
     pub fn queue_time(&self) -> Option<&str> {
         self.recorded.word(Word::QueueTime)
     }
@@ -318,8 +317,8 @@ impl HistoryOp {
         self.interval_ms == 0 && self.usual == Some("monitor")
     }
 
-    /// Whether this is a probe that failed because the service is not installed there or cannot
-    /// run: that says "not running" rather than "failed".
+    /// Whether this probe failed because the service is not installed or cannot run on the node, which counts
+    /// as "not running" instead of "failed".
     pub fn is_masked_probe_failure(&self) -> bool {
         self.is_probe() && (matches!(self.rc, Some(2 | 5)) || self.status == Some(7))
     }
@@ -383,11 +382,10 @@ pub fn expected_status(key: &str) -> Option<i32> {
     decode_key(key).map(|(_, status, _)| clamped(status))
 }
 
-/// What one `<lrm_resource>` records.
+/// One `<lrm_resource>`.
 #[derive(Clone, Debug)]
 pub struct ResourceHistory {
-    /// Operations in document order. Most resources do not run on most nodes, where a probe is all
-    /// that is recorded.
+    /// Operations in document order. Usually just a probe, since most resources do not run on most nodes.
     pub ops: SmallVec<[HistoryOp; 1]>,
     recorded: Recorded,
 }
@@ -396,7 +394,7 @@ impl ResourceHistory {
     fn read(node: Node<'_>, source: &Arc<HistorySource>) -> ResourceHistory {
         let ops = node.children_named("lrm_rsc_op").map(|op| HistoryOp::read(op, source));
         let mut ops: SmallVec<_> = ops.collect();
-        // Room to spare would be most of a model's memory.
+        // Spare capacity would dominate the model's memory use.
         ops.shrink_to_fit();
         ResourceHistory { ops, recorded: Recorded::new(node, source) }
     }
@@ -431,7 +429,7 @@ impl ResourceHistory {
         self.recorded.word(Word::ShutdownLock).and_then(scan_int).unwrap_or(0)
     }
 
-    /// Which of `start` and `promote` the instances of its clone have yet to be told of.
+    /// Which of `start` and `promote` still have to be notified to the clone's instances.
     pub fn untold(&self) -> impl Iterator<Item = &'static str> {
         let known = [("start", Word::UntoldStart), ("promote", Word::UntoldPromotion)];
         let untold =
@@ -445,23 +443,21 @@ impl ResourceHistory {
     }
 }
 
-/// Everything that a node's executor records.
+/// A node's complete operation history.
 pub type NodeHistory = Vec<ResourceHistory>;
 
 /// One `<node_state>`.
 #[derive(Clone, Debug)]
 pub struct NodeState {
-    /// The node's id.
     pub id: Option<Str>,
-    /// The node's name.
     pub name: Option<Str>,
     /// Whether, or since when, it is a member of the cluster layer.
     pub in_ccm: Option<Str>,
-    /// Whether, or since when, its controller is there.
+    /// Whether, or since when, its controller is online.
     pub crmd: Option<Str>,
-    /// How far it is in joining.
+    /// The join state.
     pub join: Option<Str>,
-    /// In which state it is expected to be.
+    /// The expected state.
     pub expected: Option<Str>,
     /// For remote nodes: whether the connection was put into maintenance.
     pub in_maintenance: bool,
@@ -527,7 +523,7 @@ pub fn parse_op_key(key: &str) -> Option<(&str, &str, u32)> {
     (!rsc.is_empty()).then_some((rsc, name, interval))
 }
 
-/// An exit status in words.
+/// Describes an exit status.
 pub fn exit_status_text(code: i32) -> &'static str {
     match code {
         0 => "OK",

@@ -1,4 +1,4 @@
-//! Numbers, booleans and durations as people write them in a CIB.
+//! Parsers for numbers, booleans and durations in a CIB.
 
 use std::cmp::Ordering;
 
@@ -13,9 +13,9 @@ pub fn scan_int(text: &str) -> Option<i64> {
     scan_prefix(text).map(|(n, _)| n)
 }
 
-/// As [`scan_int`], with what follows the number.
+/// Like [`scan_int`], but also returns the remaining text.
 pub(crate) fn scan_prefix(text: &str) -> Option<(i64, &str)> {
-    // As nearly all are, and too few digits to overflow.
+    // Fast path for plain digits that are too few to overflow.
     let digits = text.bytes().map(|b| b.wrapping_sub(b'0')).take_while(|digit| *digit <= 9);
     let (plain, len) =
         digits.take(19).fold((0_u64, 0), |(n, len), digit| (n * 10 + u64::from(digit), len + 1));
@@ -57,7 +57,7 @@ pub fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Whether a text is there and says yes.
+/// Whether `text` is present and parses as true.
 pub fn is_true(text: Option<&str>) -> bool {
     text.and_then(parse_bool) == Some(true)
 }
@@ -87,7 +87,7 @@ pub fn seconds_of_ms(ms: u32) -> i64 {
     }
 }
 
-/// An operation's time-out in milliseconds; 20 seconds where none or nonsense is configured.
+/// An operation's timeout in milliseconds; 20 seconds if it is missing or invalid.
 pub fn timeout_ms(text: Option<&str>) -> i32 {
     match text.and_then(parse_ms) {
         Some(ms) if ms > 0 => ms.min(i64::from(i32::MAX)) as i32,
@@ -129,7 +129,7 @@ fn digits(text: &[u8]) -> (u64, usize) {
 
 /// Order of dotted version numbers; whatever follows the numbers is ignored.
 pub fn compare_versions(a: &str, b: &str) -> Ordering {
-    // The next number, 0 if there is none, and what follows its dot.
+    // Parses the next component (0 if absent) and advances past its dot.
     let part = |text: &mut &[u8]| {
         let (number, len) = digits(text);
         *text = match text.get(len) {
@@ -151,7 +151,7 @@ pub fn compare_versions(a: &str, b: &str) -> Ordering {
 /// A resource id without the number of a clone instance (`rsc:3` is `rsc`).
 pub fn base_name(id: &str) -> &str {
     match id.rfind(':') {
-        // A colon at the very end is kept, as is one that stands first.
+        // A leading or trailing colon is kept.
         Some(at) if at > 0 && at + 1 < id.len() => {
             if id[at + 1..].bytes().all(|b| b.is_ascii_digit()) { &id[..at] } else { id }
         }

@@ -11,9 +11,9 @@ pub struct Time {
     pub offset: i32,
 }
 
-/// Years beyond this are taken for it.
+/// Later years are clamped to this one.
 const YEAR_MAX: i64 = 9_999_999;
-/// The first and last second of the years that can be read, from the epoch.
+/// The first and last second of the supported years, relative to the epoch.
 const SECONDS_MIN: i64 = days_to_year(1) * 86_400;
 const SECONDS_MAX: i64 = days_to_year(YEAR_MAX + 1) * 86_400 - 1;
 /// Days of 400 years, after which the calendar repeats itself.
@@ -65,10 +65,9 @@ impl Time {
         Time { seconds, offset: 0 }
     }
 
-    /// Reads a date, or date and time, with optional offset. As in Pacemaker, a date alone begins at
-    /// midnight in UTC, and a time of day without an offset is local time: it has the offset of
-    /// `now`, or UTC without `now`, which is also used where there is no date. What an offset takes
-    /// out of the years that can be written is the first or last instant of them.
+    /// Parses a date, or date and time, with optional offset. As in Pacemaker, a bare date means midnight
+    /// UTC, and a time without an offset is local time. `now` supplies the local offset (UTC if absent) and
+    /// any missing date. Results are clamped to the supported years.
     pub fn parse(text: &str, now: Option<Time>) -> Option<Time> {
         let text = text.trim();
         if text.len() >= 5 && text.is_char_boundary(5) && text[..5].eq_ignore_ascii_case("epoch") {
@@ -95,7 +94,7 @@ impl Time {
         Some(Time { seconds: seconds.clamp(SECONDS_MIN, SECONDS_MAX), offset })
     }
 
-    /// Seconds of the local clock, within the years that can be written.
+    /// Seconds in local time, clamped to the supported years.
     fn local(self) -> i64 {
         self.seconds.saturating_add(i64::from(self.offset)).clamp(-SECONDS_MAX, SECONDS_MAX)
     }
@@ -104,7 +103,7 @@ impl Time {
         let local = self.local();
         let days = local.div_euclid(86_400);
         let clock = local.rem_euclid(86_400) as u32;
-        // The calendar repeats itself, so only the rest is searched for.
+        // The calendar repeats every 400 years, so search only the remainder.
         let cycles = days.div_euclid(CYCLE_DAYS);
         let mut year = 1970 + 400 * cycles + days.rem_euclid(CYCLE_DAYS) / 366;
         while days_to_year(year + 1) <= days {
@@ -187,7 +186,7 @@ impl std::fmt::Display for Time {
     }
 }
 
-/// An instant in the manner of `ctime(3)`, in its own zone: `Thu Jan  1 00:00:00 1970`.
+/// Formats an instant like `ctime(3)`, in its own zone: `Thu Jan  1 00:00:00 1970`.
 pub fn ctime_text(at: Time) -> String {
     const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
     const MONTHS: [&str; 12] =
@@ -305,8 +304,8 @@ pub fn parse_duration_seconds(text: &str) -> Option<i64> {
     any.then_some(total)
 }
 
-/// An interval or time-out as configured, also as ISO 8601 duration (`PT5M`), in milliseconds.
-/// What is not valid counts as 0.
+/// Parses an interval or timeout, including ISO 8601 durations (`PT5M`), into milliseconds. Invalid input
+/// gives 0.
 pub fn parse_interval_ms(text: Option<&str>) -> u32 {
     let Some(text) = text else { return 0 };
     let ms = if text.starts_with('P') {

@@ -1,9 +1,8 @@
-//! Resources that a running cluster cannot deal with. Whoever configures them has to be told.
+//! Detects resources that a running cluster does not support, so that the user can be warned.
 
 use cib_xml::Node;
 
-/// Such resources below an element, or the element itself, each as a sentence that names the resource
-/// and says what becomes of it.
+/// Describes each unsupported resource at or below `element`, naming the resource and the consequence.
 pub fn unsupported(element: Node<'_>) -> Vec<String> {
     element.descendants().filter_map(reason).collect()
 }

@@ -1,8 +1,8 @@
-//! What the cluster itself writes to the CIB: the counterpart of the typed view.
+//! The cluster's own writes to the CIB; the counterpart of the typed view.
 //!
-//! The machines state facts as [`Update`]s. Only this module knows how a CIB expresses them.
+//! The state machines emit [`Update`]s. Only this module knows their CIB representation.
 //!
-//! Names and meaning of the attributes: Pacemaker Explained, "Status".
+//! Attribute names and meanings: Pacemaker Explained, "Status".
 
 use std::collections::BTreeMap;
 
@@ -14,43 +14,40 @@ use crate::agent::ParameterDigest;
 /// A node, as the CIB identifies it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// Its id.
     pub id: String,
-    /// Its name.
     pub name: String,
 }
 
 /// Whether a node is part of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It is a member. If it is `leaving` with the DC's consent, it must not be fenced for that.
+    /// The node is a member. If it is `leaving` with the DC's consent, it must not be fenced for leaving.
     Member {
-        /// The DC has allowed it to leave.
+        /// The DC has allowed the node to leave.
         leaving: bool,
     },
-    /// It is a member of the ring, but has not joined the cluster since this time, in seconds since
-    /// the epoch.
+    /// The node is a ring member but has not joined the cluster yet.
     Pending {
-        /// The time.
+        /// Since when, in seconds since the epoch.
         since_s: u64,
     },
-    /// It has left the membership unexpectedly, or in good order if that is already recorded.
+    /// The node left the membership unexpectedly, or cleanly if that is already recorded.
     Lost {
-        /// The CIB already says that it is expected to be down.
+        /// The CIB already records the node as expected down.
         known_down: bool,
     },
-    /// Its fence was confirmed: nothing runs there any more.
+    /// The node is confirmed fenced and runs nothing.
     Fenced,
 }
 
 /// Whether the cluster can use a remote node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemotePresence {
-    /// A member is connected to it.
+    /// A member is connected to the node.
     Connected,
-    /// No member is. What was started there may still run.
+    /// No member is connected. Resources may still be running on the node.
     Disconnected,
-    /// Its fence was confirmed: nothing runs there any more.
+    /// The node is confirmed fenced and runs nothing.
     Fenced,
 }
 
@@ -59,16 +56,14 @@ pub enum RemotePresence {
 pub enum Update {
     /// Whether this partition has quorum, and the id of its DC.
     Partition {
-        /// It has quorum.
         quorate: bool,
-        /// The DC's id.
         dc: String,
     },
     /// The configured nodes.
     Nodes(Vec<NodeIdentity>),
     /// The node with this id is no longer part of the cluster.
     Removed(String),
-    /// The options from which other programs learn what kind of cluster this is.
+    /// The options that identify the cluster type to other programs.
     BootstrapOptions {
         /// The cluster's name, possibly empty.
         cluster_name: String,
@@ -83,71 +78,63 @@ pub enum Update {
     RemoteMaintenance(String, bool),
     /// Whether the remote node with this name is in standby.
     RemoteStandby(String, bool),
-    /// The node with this id is about to leave in good order.
+    /// The node with this id is about to leave cleanly.
     ExpectedDown(String),
-    /// Entries of a node's operation history, by resource. Other entries stay.
+    /// Adds or updates entries in a node's operation history, by resource.
     History(NodeIdentity, BTreeMap<String, ResourceRecord>),
-    /// The recorded operation history of a node no longer applies.
+    /// Clears a node's operation history.
     ForgetAll {
         /// The node's id.
         node: String,
-        /// Resources stay locked to the node.
+        /// Whether to keep shutdown locks.
         keep_locks: bool,
     },
-    /// The operation history of a node no longer applies to one resource.
+    /// Clears one resource's operation history on a node.
     ForgetHistory {
         /// The node's id.
         node: String,
-        /// The resource.
         resource: String,
     },
-    /// A resource no longer waits for a remote node that was shut down. Nothing changes unless it is locked
-    /// to that node, and known not to run there.
+    /// Releases a resource's shutdown lock on a remote node. Does nothing unless the resource is locked to
+    /// that node and known not to run there.
     Unlock {
         /// The node's id.
         node: String,
-        /// The resource.
         resource: String,
     },
-    /// A single entry of an operation history no longer applies.
+    /// Removes a single operation history entry.
     ForgetOperation {
         /// The node's id.
         node: String,
-        /// The resource.
         resource: String,
         /// The id of the entry.
         id: String,
     },
     /// A transient attribute of a node was set, or removed if there is no value.
     Attribute {
-        /// The node.
         node: NodeIdentity,
-        /// The id of the block that contains it; `None` for the usual one.
+        /// The id of the enclosing block; `None` for the default block.
         set: Option<String>,
-        /// The attribute's name.
         name: String,
-        /// Its value.
         value: Option<String>,
-        /// Whether it is a capacity of the node.
+        /// Whether this is a utilization attribute.
         utilization: bool,
     },
     /// Why the DC's transitions do not complete.
     Blocked {
         /// The DC's name.
         dc: String,
-        /// `None` if they do.
+        /// `None` if transitions are not blocked.
         reason: Option<String>,
     },
-    /// A node is in standby, or no longer.
+    /// Sets or clears a node's standby mode.
     Standby {
-        /// The node.
         node: NodeIdentity,
-        /// Whether it is.
         standby: bool,
     },
 }
 
-/// What a node has done with one resource.
+/// One resource's history on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourceRecord {
     /// The class of the agent.
@@ -156,29 +143,29 @@ pub struct ResourceRecord {
     pub provider: Option<String>,
     /// The name of the agent.
     pub agent: String,
-    /// The resource that it runs in, or that a connection leads to. Once that is no longer configured,
-    /// only this tells that the node inside was a guest.
+    /// The resource that hosts this one, or that a connection leads to. After that resource is removed from
+    /// the configuration, this is the only record that its node was a guest.
     pub container: Option<String>,
     /// The operations, by the ids of their entries.
     pub operations: BTreeMap<String, OperationRecord>,
-    /// When the resource was locked to the node, which was being shut down, in seconds since the
-    /// epoch; 0 if it no longer is. With `None`, what is recorded stays.
+    /// When the resource was locked to the node during shutdown, in seconds since the epoch; 0 clears the
+    /// lock. `None` keeps the recorded value.
     pub shutdown_lock: Option<u64>,
-    /// Whether the instances of its clone have yet to be told that a `start` or `promote` is done. For what
-    /// is not in here, what is recorded stays.
+    /// Whether the clone's instances still have to be notified of a completed `start` or `promote`. Absent
+    /// keys keep the recorded value.
     pub untold: BTreeMap<String, bool>,
 }
 
 /// An entry of an operation history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationRecord {
-    /// Its name, such as `start`.
+    /// The operation name, such as `start`.
     pub operation: String,
-    /// Milliseconds between its runs, 0 for a single run.
+    /// Interval in milliseconds; 0 for a non-recurring operation.
     pub interval_ms: u64,
     /// The transition key.
     pub key: String,
-    /// The name of the node that it was for.
+    /// The target node's name.
     pub on_node: String,
     /// The source of a migration.
     pub migrate_source: Option<String>,
@@ -188,26 +175,26 @@ pub struct OperationRecord {
     pub digest: String,
     /// The parameters that cannot change without a restart, if the agent can reload others.
     pub restart: Option<ParameterDigest>,
-    /// The parameters that are secret; the digest is that of the others.
+    /// The secret parameters, with the digest of all others.
     pub secure: Option<ParameterDigest>,
-    /// When it began, in seconds since the epoch.
+    /// Start time in seconds since the epoch.
     pub started_s: u64,
-    /// `None` while it is under way.
+    /// `None` while the operation is pending.
     pub result: Option<OperationResult>,
-    /// Its failure does not lead to a fence of the node.
+    /// A failure of this operation does not cause the node to be fenced.
     pub fence_held: bool,
 }
 
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationResult {
-    /// The number of the call on its node.
+    /// The call id on the node.
     pub call: u32,
     /// The exit status of the agent.
     pub code: i32,
     /// The execution status, as in [`crate::ExecStatus`].
     pub status: i32,
-    /// Why it failed; possibly empty.
+    /// The failure reason; possibly empty.
     pub reason: String,
     /// How long it ran, in milliseconds.
     pub ran_ms: u64,
@@ -224,12 +211,10 @@ pub enum Edit {
     Merge {
         /// The name of the section.
         section: &'static str,
-        /// The element.
         xml: String,
     },
     /// Remove everything that an XPath expression selects.
     Delete {
-        /// The expression.
         xpath: String,
     },
 }
@@ -238,7 +223,7 @@ pub enum Edit {
 pub(crate) const BOOTSTRAP_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
 
-/// The id of the block that they are in.
+/// The id of the block that holds these options.
 pub(crate) const BOOTSTRAP_SET: &str = "cib-bootstrap-options";
 
 /// The element in the status for [`Update::Blocked`].
@@ -367,7 +352,7 @@ fn resource_path(node: &str, resource: &str) -> String {
     format!("{}/lrm/lrm_resources/lrm_resource[@id={}]", state_path(node), quoted(resource))
 }
 
-/// The conditions are part of the change, as a member may have connected to the node in the meantime.
+/// The conditions are part of the edit to avoid a race with a member connecting to the node.
 fn unlock(node: &str, resource: &str) -> Edit {
     let (path, last) = (resource_path(node, resource), quoted(&format!("{resource}_last_0")));
     let inactive = "@rc-code='7' or (@operation='stop' and @rc-code='0')";
@@ -406,10 +391,10 @@ fn presence_edits(node: &NodeIdentity, presence: Presence) -> Vec<Edit> {
     let ([in_ccm, crmd, join], origin, expected) = match presence {
         Presence::Member { leaving: false } => (member, "join", Some("member")),
         Presence::Member { leaving: true } => (member, "join", Some("down")),
-        // What it is expected to be depends on whether it has joined before.
+        // The expected state depends on whether the node has joined before.
         Presence::Pending { .. } => ([&*since, "offline", "down"], "pending", None),
-        // A state without `expected` would be taken for a node that is safely down. If it says
-        // `down`, that dates from another view, and repeating it would look like news.
+        // A state without `expected` would be mistaken for a node that is safely down. An existing `down`
+        // dates from another view, and rewriting it would look like a new event.
         Presence::Lost { known_down } => (absent, "lost", (!known_down).then_some("member")),
         Presence::Fenced => (absent, "fenced", Some("down")),
     };
@@ -519,7 +504,7 @@ impl OperationRecord {
     }
 }
 
-/// The block has a name and an id, unless that is the usual one.
+/// The block is given by name and id, unless it is the default block.
 fn attribute(
     node: &NodeIdentity,
     (block, set): (&str, Option<&str>),
@@ -614,7 +599,7 @@ mod tests {
         assert_eq!(Update::Removed("2".into()).edits(), paths.map(deleted));
     }
 
-    /// A state without `expected` would be taken for a node that is safely down.
+    /// A state without `expected` would be mistaken for a node that is safely down.
     #[test]
     fn a_lost_node_is_expected_to_run_unless_the_cib_says_that_it_is_down() {
         for (known_down, said) in [(false, true), (true, false)] {
@@ -647,7 +632,7 @@ mod tests {
         assert_eq!(update.edits(), [deleted(path), merged("nodes", xml)]);
     }
 
-    /// Otherwise it would be taken for a member that is missing, and be fenced.
+    /// Otherwise the node would be mistaken for a missing member and fenced.
     #[test]
     fn a_remote_node_in_standby_is_configured_as_a_remote_one() {
         let edits = Update::RemoteStandby("far".into(), true).edits();

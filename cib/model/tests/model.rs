@@ -1,4 +1,4 @@
-//! What a CIB means, piece by piece.
+//! Tests for the interpretation of each part of a CIB.
 
 use std::cmp::Ordering;
 
@@ -53,7 +53,7 @@ fn times_are_read_by_day_of_year_too() {
     assert_eq!(by_day.text(), "2005-01-20 12:30:00Z");
 }
 
-/// As in Pacemaker: what a rule says about office hours is meant for the time zone of the cluster.
+/// As in Pacemaker, a rule about office hours refers to the cluster's time zone.
 #[test]
 fn times_without_a_zone_are_local() {
     let in_tokyo =

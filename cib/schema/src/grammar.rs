@@ -78,7 +78,7 @@ pub(crate) type Alternatives = Vec<Vec<(&'static str, bool)>>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Element {
-    /// Its name in the grammar; several elements can have the same tag.
+    /// The element's name in the grammar; several elements can share a tag.
     pub(crate) key: &'static str,
     pub(crate) tag: &'static str,
     pub(crate) attrs: Vec<Attr>,
@@ -117,13 +117,13 @@ pub(crate) fn grammar() -> &'static Grammar {
     GRAMMAR.get_or_init(|| read(CIB, false))
 }
 
-/// The grammar in which each schema accepts only what it has in Pacemaker.
+/// The strict grammar, in which each schema accepts only what it does in Pacemaker.
 pub(crate) fn strict_grammar() -> &'static Grammar {
     static GRAMMAR: OnceLock<Grammar> = OnceLock::new();
     GRAMMAR.get_or_init(|| read(CIB, true))
 }
 
-/// Parses a grammar. It is part of the program, so a mistake in it is a panic.
+/// Parses a grammar. Grammars are built in, so errors panic.
 pub(crate) fn read(text: &'static str, is_strict: bool) -> Grammar {
     let mut index: FxHashMap<&str, usize> = FxHashMap::default();
     let lines: Vec<Vec<&str>> = text
@@ -158,7 +158,7 @@ pub(crate) fn read(text: &'static str, is_strict: bool) -> Grammar {
     Grammar { elements, changes }
 }
 
-/// Splits a line into words; those with blanks are quoted.
+/// Splits a line into tokens; tokens with spaces are quoted.
 fn words(line: &str) -> Vec<&str> {
     let mut out = Vec::new();
     let mut rest = line.trim();

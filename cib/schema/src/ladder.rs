@@ -14,9 +14,7 @@ pub struct Schema {
 const SERIES: [(u16, u16); 4] = [(1, 3), (2, 10), (3, 10), (4, 0)];
 
 impl Schema {
-    /// The oldest one.
     pub const FIRST: Schema = Schema { major: 1, minor: 0 };
-    /// The newest one.
     pub const LATEST: Schema = Schema { major: 4, minor: 0 };
     /// No validation.
     pub const NONE: Schema = Schema { major: u16::MAX, minor: 0 };
@@ -38,7 +36,7 @@ impl Schema {
         Schema::version(name.get(version?.len()..)?)
     }
 
-    /// The next newer one.
+    /// The next newer schema.
     pub fn next(self) -> Option<Schema> {
         let last = SERIES.iter().find(|(major, _)| *major == self.major)?.1;
         if self.minor < last {
@@ -48,7 +46,7 @@ impl Schema {
         Some(Schema { major: *major, minor: 0 })
     }
 
-    /// The series: a new one has incompatible changes.
+    /// The major version, which changes with incompatible changes.
     pub fn major(self) -> u16 {
         self.major
     }

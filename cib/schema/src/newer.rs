@@ -1,4 +1,4 @@
-//! Finds what a change adds to a CIB although the declared schema does not have it yet.
+//! Finds additions in a change that the declared schema does not support yet.
 
 use cib_xml::Doc;
 
@@ -9,7 +9,7 @@ use crate::{Problem, Schema, validate, validate_strictly};
 /// The highest version after `added` in the grammar.
 const LAST_ADDITION: &str = "3.9";
 
-/// Whether strict validation against this schema can refuse more than the tolerant one.
+/// Whether strict validation against this schema can reject more than tolerant validation.
 pub fn lacks_additions(schema: Schema) -> bool {
     Some(schema) < Schema::version(LAST_ADDITION)
 }
@@ -20,12 +20,12 @@ fn is_among(problem: &Problem, others: &[Problem]) -> bool {
         .any(|other| (&other.path, &other.attribute) == (&problem.path, &problem.attribute))
 }
 
-/// The first thing in `after` that only a later schema than the declared one allows, with the
-/// remedy. What `before` had already is tolerated, so that a stored CIB can still be changed.
+/// The first construct in `after` that requires a later schema than the declared one, with the remedy.
+/// Constructs already in `before` are tolerated, so that a stored CIB can still be changed.
 pub fn too_new(before: &Doc, after: &Doc) -> Option<Problem> {
     let declared = after.root().attr("validate-with").and_then(Schema::named)?;
     let found = if lacks_additions(declared) { validate_strictly(after) } else { Vec::new() };
-    // Other violations are for the tolerant validation to report.
+    // Tolerant validation reports all other violations.
     if found.is_empty() || !validate(after).is_empty() {
         return None;
     }

@@ -120,7 +120,7 @@ fn together(mut patterns: Vec<Pattern>) -> Pattern {
     }
 }
 
-/// One way to write an element: its attributes with whether they are required, and its children.
+/// One valid form of an element: its attributes, each with a required flag, and its children.
 #[derive(Clone, Default)]
 struct Variant<'a> {
     names: Vec<(&'a str, bool)>,
@@ -135,7 +135,7 @@ struct Writer<'g> {
 }
 
 impl Writer<'_> {
-    /// The whole file.
+    /// Generates the whole schema file.
     fn all(&self) -> String {
         let mut text = String::from(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
@@ -171,7 +171,7 @@ impl Writer<'_> {
             return Pattern::Element(element.tag.to_owned(), vec![Pattern::Ref(ANY.into())]);
         }
         let mut variants = self.variants(element);
-        // Attributes that all variants have come before the choice.
+        // Attributes common to all variants precede the choice.
         let mut mentioned: Vec<&str> = variants
             .iter()
             .flat_map(|variant| variant.names.iter().map(|(name, _)| *name))
@@ -251,7 +251,7 @@ impl Writer<'_> {
         variants
     }
 
-    /// Whether this schema has the attributes and children that an alternative cannot do without.
+    /// Whether this schema has all attributes and children that an alternative requires.
     fn has_all(&self, element: &Element, alternative: &[(&str, bool)]) -> bool {
         let children = self.children(element);
         let keys = children.iter().flat_map(|rule| &rule.keys);
@@ -447,7 +447,7 @@ impl Writer<'_> {
         one_of(vec![together(ocf), class(one_of(others))])
     }
 
-    /// Which limits belong to which comparison with a date.
+    /// The operands that each date comparison takes.
     fn date_operands(&self, element: &Element) -> Pattern {
         let attribute = |name: &str| self.attribute(element, name);
         let child = |tag: &str| Pattern::Ref(tag.to_owned());

@@ -1,13 +1,12 @@
-//! Which name a misspelt one may stand for.
+//! Suggestions for misspelt names.
 
 use strsim::osa_distance;
 
-/// The longest name that is taken for a typo. Comparing two names takes as long as their lengths multiplied,
-/// and who writes to a CIB chooses both.
+/// Maximum length of a name considered as a typo. The comparison cost is the product of both lengths, and a
+/// CIB writer controls both.
 const LENGTH_MAX: usize = 100;
 
-/// The most similar of these names, if the word may be a typo of it. Case, dashes and underscores make no
-/// difference.
+/// The most similar of `names`, if `word` could be a typo of it. Ignores case, dashes and underscores.
 pub fn similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |text: &str| text.replace(['_', '-'], "").to_lowercase();
     let word = plain(word);
@@ -18,7 +17,7 @@ pub fn similar<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&
     let limit = (length / 3).clamp(1, 2);
     let compared = names.filter_map(|name| {
         let plain = plain(name);
-        // Each letter more or less is a mistake. Two that have changed places are one.
+        // Each insertion or deletion counts as one edit, as does a transposition.
         let may_be = plain.chars().count().abs_diff(length) <= limit;
         may_be.then(|| (osa_distance(&word, &plain), name))
     });
@@ -45,7 +44,7 @@ mod tests {
     #[test]
     fn names_of_any_length_are_compared_at_once() {
         let [long, other] = ["a", "b"].map(|letter| letter.repeat(1 << 20));
-        // Compared letter by letter, they would take hours.
+        // Computing this edit distance would take hours.
         assert_eq!(similar(&long, [other.as_str(), "a"].into_iter()), None);
         assert_eq!(similar("vpi", [other.as_str(), "vip"].into_iter()), Some("vip"));
     }

@@ -1,8 +1,7 @@
 //! Upgrades a configuration to a newer schema.
 //!
-//! This goes from schema to schema. If the next one accepts the configuration, it is kept as it is;
-//! for a new series it is rewritten. The upgrade ends at the first schema that does not accept the
-//! result.
+//! The upgrade proceeds one schema at a time. A configuration that the next schema accepts is kept as it is;
+//! for a new major version it is rewritten. The upgrade stops at the first schema that rejects the result.
 
 mod v2;
 mod v3;
@@ -24,10 +23,10 @@ const HISTORY: &str = "lrm";
 /// Why a configuration was not upgraded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeError {
-    /// Neither its own schema nor a newer one accepts it.
+    /// Neither the declared schema nor a newer one accepts the configuration.
     #[error("the configuration is not valid: {}", .0.first().map(ToString::to_string).unwrap_or_default())]
     Invalid(Vec<Problem>),
-    /// It names an unknown schema.
+    /// The declared schema is unknown.
     #[error("the configuration does not name a known schema")]
     UnknownSchema,
 }
@@ -37,24 +36,24 @@ pub enum UpgradeError {
 pub enum Step<'a> {
     /// A schema does not accept the configuration.
     Rejected(Schema, &'a [Problem]),
-    /// A schema accepts it.
+    /// A schema accepts the configuration.
     Accepted(Schema),
-    /// It is being rewritten from the first to the second schema: one pass of several.
+    /// One pass of the rewrite from the first schema to the second.
     Rewriting(Schema, Schema, u8),
-    /// Something was removed.
+    /// An item was removed.
     Dropped(&'a Dropped),
-    /// It was rewritten so that the second schema accepts it.
+    /// The rewrite succeeded and the second schema accepts the result.
     Rewritten(Schema, Schema),
-    /// It now names this schema.
+    /// The configuration now declares this schema.
     Raised(Schema),
 }
 
-/// Something that an upgrade removes.
+/// An item that an upgrade removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dropped {
     /// An option of an operation that only affects start and promote.
     Option {
-        /// The kind of block that it was in.
+        /// The kind of the enclosing block.
         block: &'static str,
         /// The block's id.
         block_id: String,
@@ -62,14 +61,13 @@ pub enum Dropped {
         operation: String,
         /// The resource's id.
         resource: String,
-        /// The option.
         name: &'static str,
     },
-    /// Something that the latest series does not support, and why.
+    /// An item that the latest major version does not support, and why.
     Unsupported(String),
     /// A reference whose target no longer exists: it becomes a separate block.
     Reference {
-        /// What kind of block it is.
+        /// The kind of block.
         block: String,
         /// The id of the target.
         target: String,
@@ -116,7 +114,7 @@ pub fn upgrade_told(
     climb(doc, max, grammar(), tell)
 }
 
-/// As [`upgrade_told`] to the latest schema, but each schema accepts only what it has in Pacemaker.
+/// Like [`upgrade_told`] to the latest schema, but with strict validation, as in Pacemaker.
 ///
 /// # Errors
 /// As for [`upgrade`].
@@ -204,7 +202,7 @@ fn rewritten(
     validate_by(&changed, to, grammar).is_empty().then_some(changed)
 }
 
-/// Copies what an upgrade may rewrite: all but the recorded operations, which are most of a CIB.
+/// Copies everything an upgrade may rewrite, omitting the operation history, which is most of a CIB.
 fn copy_without_history(from: Node<'_>, to: &mut Doc) -> NodeId {
     let id = to.copy_shallow(from);
     for child in from.all_children().filter(|_| !is_history(from)) {
@@ -214,7 +212,7 @@ fn copy_without_history(from: Node<'_>, to: &mut Doc) -> NodeId {
     id
 }
 
-/// All histories of a document, in its order.
+/// All history elements, in document order.
 fn histories(doc: &Doc) -> Vec<NodeId> {
     let all = doc.root().descendants();
     all.filter(|n| is_history(*n)).map(Node::id).collect()
@@ -224,8 +222,8 @@ fn is_history(node: Node<'_>) -> bool {
     node.name() == HISTORY && node.parent().is_some_and(|p| p.name() == "node_state")
 }
 
-/// Replaces the content of `doc` by that of `other`, except for the histories. This is done in
-/// place, because `doc` may be in a transaction.
+/// Replaces the content of `doc` with `other`, except for the histories. Works in place because `doc` may be
+/// in a transaction.
 fn adopt(doc: &mut Doc, other: &Doc) {
     let kept = histories(doc);
     let root = doc.root_id();

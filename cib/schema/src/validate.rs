@@ -17,11 +17,11 @@ pub struct Problem {
     pub position: Option<Position>,
     /// The name of the element.
     pub element: String,
-    /// Its path.
+    /// The element's path.
     pub path: String,
     /// The attribute, if one is wrong.
     pub attribute: Option<String>,
-    /// The id that it refers to, if no element has it.
+    /// The id in a dangling reference.
     pub dangling: Option<String>,
     /// What is wrong, and what was expected.
     pub message: String,
@@ -36,13 +36,13 @@ impl std::fmt::Display for Problem {
     }
 }
 
-/// Validates `doc` against the schema that it names; nothing is wrong if that is `none`. Older
-/// schemas also accept what later ones have added.
+/// Validates `doc` against its declared schema; `none` accepts everything. Older schemas also accept later
+/// additions.
 pub fn validate(doc: &Doc) -> Vec<Problem> {
     validate_named(doc, grammar())
 }
 
-/// Like [`validate`], but a schema accepts only what it has in Pacemaker.
+/// Like [`validate`], but each schema accepts only what it does in Pacemaker.
 pub fn validate_strictly(doc: &Doc) -> Vec<Problem> {
     validate_named(doc, strict_grammar())
 }
@@ -82,8 +82,8 @@ pub(crate) fn validate_by(doc: &Doc, schema: Schema, grammar: &'static Grammar) 
     check.problems
 }
 
-/// The same result as [`validate`] for a document that was valid before these changes. Rules are
-/// applied only to what has changed, unless that is an id or a reference of an existing element.
+/// Incremental [`validate`] for a document that was valid before these changes. Only the changes are checked,
+/// unless they affect an id or reference of an existing element.
 pub fn validate_changed(doc: &Doc, changed: &Additions<'_>) -> Vec<Problem> {
     let Some(Some(schema)) = doc.root().attr("validate-with").map(Schema::named) else {
         return validate(doc);
@@ -91,7 +91,7 @@ pub fn validate_changed(doc: &Doc, changed: &Additions<'_>) -> Vec<Problem> {
     if schema == Schema::NONE {
         return Vec::new();
     }
-    // By parent: there may be thousands, each with something new.
+    // Sort by parent, because there may be thousands of parents with new children.
     let parent_of = |id: &NodeId| doc.node(*id).parent();
     let mut nodes = changed.nodes.clone();
     nodes.sort_by_key(|id| parent_of(id).map(Node::id));
@@ -121,7 +121,7 @@ pub fn validate_changed(doc: &Doc, changed: &Additions<'_>) -> Vec<Problem> {
             check.children(parent, rules);
         }
     }
-    // Only the whole document tells all problems in their order.
+    // Only a full validation reports all problems in order.
     let is_valid = check.problems.is_empty() && (nodes.is_empty() || check.new_ids_fit(doc));
     if is_valid { Vec::new() } else { validate(doc) }
 }
@@ -136,7 +136,7 @@ struct Check<'a> {
     grammar: &'static Grammar,
     schema: Schema,
     problems: Vec<Problem>,
-    /// Nodes with a lower index are known to be valid in themselves.
+    /// Nodes with a lower index are known to be valid, apart from their children.
     known: usize,
     /// The new children of the known element whose children are being checked.
     new: &'a [NodeId],
@@ -158,8 +158,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The rules for an element, or those of the nearest open one around it; `None` if it is not
-    /// allowed there.
+    /// The rules for an element or its nearest open ancestor; `None` if the element is not allowed here.
     fn rules_of(&self, node: Node<'_>) -> Option<&'static Element> {
         let Some(parent) = node.parent() else {
             return self.grammar.elements.first().filter(|root| root.tag == node.name());
@@ -259,7 +258,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Whether no older element has an id of the checked ones, and all that these refer to exists.
+    /// Whether the checked elements' ids are unique among older elements and all their references resolve.
     fn new_ids_fit(&self, doc: &Doc) -> bool {
         let configuration = doc.root().child("configuration");
         let is_older = |node: &Node<'_>, id: &str| {
@@ -300,7 +299,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// What is expected instead, if `value` is not of this type.
+    /// The expected format, if `value` is not of this type.
     fn mismatch(&self, kind: &Type, value: &str) -> Option<String> {
         let word = |text: &str| Some(text.to_string());
         let trimmed = if matches!(kind, Type::Text) { value } else { value.trim() };
@@ -459,7 +458,7 @@ impl<'a> Check<'a> {
     }
 
     fn children(&mut self, node: Node<'a>, rules: &'static Element) {
-        // Of constraints, which may be most of a configuration, hardly any has children.
+        // Fast path: constraints may be most of a configuration and rarely have children.
         let needs_none = || rules.children.iter().all(|rule| rule.count.allows(0));
         if node.all_children().next().is_none() && needs_none() {
             return;
@@ -473,12 +472,12 @@ impl<'a> Check<'a> {
         let limited = counted.iter().filter(|(_, count, ..)| *count != Count::Any);
         let limited = limited.flat_map(|(keys, ..)| keys.iter().map(|k| grammar.elements[*k].tag));
         let limited: Vec<&str> = limited.collect();
-        // There may be thousands of others.
+        // Skip known children where possible; there may be thousands.
         let only_new = node.id().index() < self.known && limited.is_empty();
         let all = (!only_new).then(|| node.all_children()).into_iter().flatten();
         let new = if only_new { self.new } else { &[] };
         for child in all.chain(new.iter().map(|id| node.doc().node(*id))) {
-            // Of those that are known to be valid, only the number matters.
+            // For children known to be valid, only the count matters.
             if child.id().index() < self.known && !limited.contains(&child.name()) {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! What later schemas have added. Each line of `additions.txt` has the first of Pacemaker's schemas
-//! that accepts an element, its section, and the element.
+//! Tests for additions in later schemas. Each line of `additions.txt` has the first Pacemaker schema that
+//! accepts an element, its section, and the element.
 
 #![allow(clippy::unwrap_used)]
 

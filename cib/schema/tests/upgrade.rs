@@ -1,4 +1,4 @@
-//! Configurations of earlier series are rewritten in the words of the latest.
+//! Tests upgrades from earlier major versions to the latest.
 
 use cib_schema::{Dropped, Step, upgrade, upgrade_told, validate};
 use cib_xml::{Doc, Style};
@@ -109,7 +109,7 @@ fn references_to_themselves_come_to_an_end() {
                                <rule id-ref=\"a\"/></lifetime></rsc_location>"
     );
     let mut doc = cib("3.10", "", "", &constraints);
-    // Whether there is a way does not matter, only that it ends.
+    // Only termination matters here, not success.
     let _ = upgrade(&mut doc, None);
 }
 

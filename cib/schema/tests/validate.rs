@@ -228,7 +228,7 @@ fn what_is_more_than_additions_is_noticed() {
     doc.rollback();
 }
 
-/// What may stand in an element of each name; `#` is a new id.
+/// Possible children for each element name; `#` is replaced by a new id.
 const PIECES: [(&str, &str); 44] = [
     ("crm_config", "<cluster_property_set id='#' score='1'/>"),
     ("crm_config", "<cluster_property_set id-ref='o'/>"),
@@ -282,7 +282,7 @@ const PIECES: [(&str, &str); 44] = [
     ("status", "<primitive id='a'/>"),
 ];
 
-/// Makes a change, most often one that may be valid.
+/// Makes a random change, usually a plausible one.
 fn change(doc: &mut Doc, new_id: &str, random: &mut impl FnMut(usize) -> usize) {
     const NAMES: [&str; 8] =
         ["id", "id-ref", "score", "name", "value", "description", "rsc", "validate-with"];
@@ -292,7 +292,7 @@ fn change(doc: &mut Doc, new_id: &str, random: &mut impl FnMut(usize) -> usize) 
     let any = elements[random(elements.len())];
     match random(16) {
         0 => doc.detach(any),
-        // To the end.
+        // Move the element to the end.
         1 => {
             if let Some(parent) = doc.node(any).parent().map(|parent| parent.id()) {
                 doc.detach(any);
@@ -314,7 +314,7 @@ fn change(doc: &mut Doc, new_id: &str, random: &mut impl FnMut(usize) -> usize) 
     }
 }
 
-/// Changes that the whole CIB allows are kept, so the next ones meet other elements.
+/// Valid changes are kept, so later changes apply to a different document.
 #[test]
 fn with_every_schema_several_changes_are_judged_as_in_the_whole() {
     let mut state = 0u64;
@@ -333,7 +333,7 @@ fn with_every_schema_several_changes_are_judged_as_in_the_whole() {
                 change(&mut doc, &format!("new-{step}-{number}"), &mut random);
             }
             let whole = validate(&doc);
-            // There is nothing to compare if something was removed: then the whole is validated.
+            // A removal triggers full validation, so there is nothing to compare.
             if let Some(changed) = patch::pending_additions(&doc) {
                 assert_eq!(validate_changed(&doc, &changed), whole, "{name}, step {step}");
                 good += usize::from(whole.is_empty());

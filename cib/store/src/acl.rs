@@ -1,10 +1,9 @@
-//! Access control: who may read and write which parts of a CIB.
+//! Access control for reading and writing parts of a CIB.
 //!
-//! The roles of a user's target and groups grant permissions that mark elements as readable,
-//! writable or denied. An element without a mark inherits that of its parent; without any mark,
-//! access is denied. A denial takes precedence over other marks of the same element. Root, the
-//! cluster's own user and the cluster itself may do everything; unless `enable-acl` is true, so may
-//! everybody else.
+//! The roles of a user's target and groups grant permissions that mark elements as readable, writable or
+//! denied. An unmarked element inherits its parent's mark; the default is to deny. A denial overrides other
+//! marks on the same element. Root, the cluster user and the cluster itself are unrestricted, as is every
+//! user unless `enable-acl` is true.
 
 mod view;
 
@@ -17,7 +16,7 @@ use crate::unconfirmed;
 
 pub use view::AclView;
 
-/// The cost of a change, in elements visited, wherever its path leads.
+/// The fixed cost charged per change, in elements visited, regardless of its path.
 pub(crate) const CHANGE_VISITS: usize = 100;
 
 /// Users to whom no rules apply.
@@ -26,11 +25,8 @@ const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
 /// What a permission allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Reading.
     Read,
-    /// Reading and writing.
     Write,
-    /// Nothing.
     Deny,
 }
 
@@ -41,11 +37,8 @@ pub struct Rules(Vec<(Mode, String)>);
 /// The marks of one element.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
-    /// Marked readable.
     pub read: bool,
-    /// Marked writable.
     pub write: bool,
-    /// Marked denied.
     pub deny: bool,
 }
 
@@ -148,8 +141,8 @@ impl Rules {
         Ok(found.into_iter().filter_map(element).collect())
     }
 
-    /// The marks of every node of `doc`, by its index. An expression that cannot be evaluated
-    /// grants nothing; if it was to deny something, everything is denied.
+    /// The marks of every node of `doc`, by index. An expression that cannot be evaluated fails closed: it
+    /// grants nothing, and if it is a denial, everything is denied.
     pub fn marks(&self, doc: &Doc) -> Vec<Marks> {
         let mut marks = vec![Marks::default(); doc.arena_len()];
         for (mode, xpath) in &self.0 {
@@ -168,8 +161,8 @@ impl Rules {
                 }
             }
         }
-        // A change that waits may contain values that are denied in their own place, and the cluster takes it
-        // back without looking at rules.
+        // An unconfirmed change may contain values that are denied elsewhere, and the cluster rolls it back
+        // without checking ACLs.
         for node in unconfirmed::holder(doc).into_iter().flat_map(Node::descendants) {
             marks[node.id().index()].deny = true;
         }
@@ -202,10 +195,10 @@ impl Rules {
     }
 }
 
-/// The part of `doc` that `who` may read; `None` for all of it.
+/// The part of `doc` that `who` may read; `None` if all of it.
 ///
 /// # Errors
-/// If it is nothing.
+/// If the user may read nothing.
 pub fn readable_copy(doc: &Doc, who: &Who) -> Result<Option<Doc>, StoreError> {
     if !required(who) || !enabled(doc) {
         return Ok(None);
@@ -244,11 +237,8 @@ fn purge(doc: &mut Doc, id: NodeId, marks: &[Marks]) -> bool {
 /// The access that a user has to an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Read and change it.
     Write,
-    /// Read it.
     Read,
-    /// Nothing.
     Denied,
 }
 
@@ -276,10 +266,9 @@ fn access_by(doc: &Doc, marks: &[Marks]) -> Vec<Access> {
     out
 }
 
-/// A part of what the status records about a node.
+/// A part of a node's recorded status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatePart<'a> {
-    /// All of it.
     All,
     /// The transient attributes.
     Attributes,
@@ -304,7 +293,7 @@ pub fn may_write_state(doc: &Doc, who: &Who, node: Option<&str>, part: StatePart
             .find(|inner| inner.name() == "lrm_resource" && inner.attr("id") == Some(id)),
     });
     let mut parts = parts.peekable();
-    // What is not there yet would be created in the status.
+    // A missing part would be created under the status element.
     if parts.peek().is_none() {
         return writable(doc, status.id(), &marks);
     }
@@ -317,7 +306,7 @@ pub fn may_write_state(doc: &Doc, who: &Who, node: Option<&str>, part: StatePart
 pub struct Decision {
     /// Whether it concerns the creation of an element.
     pub creation: bool,
-    /// What was decided, about which element, and by which kind of rule.
+    /// The decision, the element and the kind of rule that applied.
     pub text: String,
 }
 
@@ -424,19 +413,17 @@ pub(crate) fn guard(doc: &Doc, who: &Who) -> Option<Guard> {
     Some(Guard { before: doc.clone(), rules, marks, access, readable })
 }
 
-/// The rules for one change.
+/// The ACL context for one change.
 ///
-/// A user must not learn from the result of a change what he may not read, such as whether an
-/// element has certain content. So the target of a change is searched in what the user can read,
-/// and a change of anything else is refused, whatever its result would be. Only the fact that an id
-/// is taken cannot be hidden.
+/// The result of a change must not leak unreadable data, such as whether an element has certain content. The
+/// target is therefore looked up in the user's readable view, and a change to anything else is rejected
+/// regardless of its effect. Only the existence of an id cannot be hidden.
 pub(crate) struct Guard {
     before: Doc,
     rules: Rules,
     marks: Vec<Marks>,
     access: Vec<Access>,
-    /// What the user can read, with the original numbers of the elements; `None` if that is
-    /// nothing.
+    /// The user's readable view, with the original node indices; `None` if empty.
     readable: Option<Doc>,
 }
 
@@ -472,7 +459,7 @@ impl Guard {
         Ok(found.filter(there).filter(|id| self.sees(*id)).collect())
     }
 
-    /// The same refusal, without details of elements that the user may not read.
+    /// Strips details about unreadable elements from an error.
     pub(crate) fn discreet(&self, error: StoreError) -> StoreError {
         if matches!(error.kind, ErrorKind::Denied | ErrorKind::TimedOut)
             || self.sees_all(self.before.root())
@@ -552,7 +539,7 @@ fn writable(doc: &Doc, id: NodeId, marks: &[Marks]) -> bool {
     nearest(doc.node(id), marks).is_some_and(|mark| mark.writable())
 }
 
-/// Everybody may create elements with no attribute except an id, unless they are below `acls`.
+/// Any user may create elements that have only an id, unless they are below `acls`.
 fn scaffolding(node: Node<'_>) -> bool {
     node.attrs().all(|(name, _)| name == "id")
         && std::iter::successors(node.parent(), |n| n.parent()).all(|n| n.name() != "acls")

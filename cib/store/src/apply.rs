@@ -1,13 +1,12 @@
-//! The effect of an operation on a CIB.
+//! Applies an operation to a CIB.
 //!
-//! Everything happens in place, within a [`Doc`] transaction: undoing a failed operation costs only
-//! as much as it had written, and a status update of a few hundred bytes costs the same on a large
-//! CIB as on a small one. Only operations that rebuild everything (replacing the whole CIB,
-//! patchsets, upgrades) keep a copy of the former state, from which their patchset is made.
+//! Operations run in place within a [`Doc`] transaction, so rollback cost is proportional to the data
+//! written, and a small status update costs the same regardless of CIB size. Only operations that rebuild
+//! everything (replacing the whole CIB, patchsets, upgrades) copy the old state to compute their patchset.
 //!
-//! The rules are those of the `cibadmin` manual and of Pacemaker's behaviour: a change of the
-//! configuration increments `epoch`, sets `num_updates` to 0 and records who made it; any other
-//! change increments `num_updates`; an operation whose result violates the schema is refused.
+//! The rules follow the `cibadmin` manual and Pacemaker's behaviour: a configuration change increments
+//! `epoch`, resets `num_updates` to 0 and records the author; any other change increments `num_updates`; an
+//! operation whose result violates the schema is rejected.
 
 mod conclude;
 mod limits;
@@ -45,12 +44,12 @@ const SECTIONS: [(&str, &str); 13] = [
     ("cib", ""),
 ];
 
-/// The circumstances of an operation, which are the same on every replica.
+/// The context of an operation, identical on every replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// Who requested it.
+    /// The requesting user.
     pub who: &'a Who,
-    /// The name of the node that it comes from, for `update-origin`; empty for none.
+    /// The originating node's name, for `update-origin`; may be empty.
     pub origin: &'a str,
     /// The wall clock in seconds since 1970, for `cib-last-written`; with `None`, the author and
     /// time of the change are not recorded.
@@ -90,8 +89,8 @@ pub struct Applied {
     pub config_changed: bool,
     /// The changes, as a patchset without digest; `None` if there were none.
     pub patch: Option<Doc>,
-    /// What is stored of them, except for the attributes of the root; `None` if it cannot be told
-    /// from the rest.
+    /// The persistent part of the changes, excluding root attributes; `None` if it cannot be separated from
+    /// the rest.
     pub edits: Option<Vec<Edit>>,
 }
 
@@ -110,7 +109,7 @@ pub fn section_path(section: &str) -> Option<String> {
 /// Performs `op` on `doc`.
 ///
 /// # Errors
-/// If it is refused; then `doc` is as it was.
+/// If the operation is rejected, in which case `doc` is unchanged.
 pub fn apply(doc: &mut Doc, op: &Operation, cx: &Context<'_>) -> Run<Applied> {
     let old = Version::of(doc);
     if let Operation::Query { target, no_children, paths } = op {
@@ -139,10 +138,10 @@ pub fn apply(doc: &mut Doc, op: &Operation, cx: &Context<'_>) -> Run<Applied> {
     }
 }
 
-/// Reads the part of `target` that `who` may see: see [`Operation::Query`].
+/// Reads the part of `target` that `who` may see; see [`Operation::Query`].
 ///
 /// # Errors
-/// If nothing is there, the user may read nothing, or the search takes too long.
+/// If the target does not exist, the user may read nothing, or the search takes too long.
 pub fn query(doc: &Doc, who: &Who, target: &Target, no_children: bool, paths: bool) -> Run<Doc> {
     let (readable, budget) = (acl::readable_copy(doc, who)?, query_budget(who));
     select(readable.as_ref().unwrap_or(doc), target, no_children, paths, &budget)
@@ -158,8 +157,8 @@ fn needs_copy(op: &Operation) -> bool {
     }
 }
 
-/// Makes the change with all its consequences. Returns `None` if nothing changed, otherwise whether
-/// the configuration did.
+/// Applies the change and its side effects. Returns `None` if nothing changed, otherwise whether the
+/// configuration changed.
 fn change(
     doc: &mut Doc,
     before: Option<&Doc>,
@@ -177,7 +176,7 @@ fn change(
     done.and_then(|()| conclude(doc, before, op, cx, old)).map_err(|error| guard.discreet(error))
 }
 
-/// Makes a change within the limits of its user.
+/// Applies a change within its user's limits.
 fn perform(doc: &mut Doc, op: &Operation, limits: &Limits) -> Run<()> {
     match op {
         Operation::Query { .. } => Ok(()),
@@ -321,7 +320,7 @@ fn strip_replace(doc: &mut Doc, top: NodeId) {
     }
 }
 
-/// The error for creating an element that exists, with the report that belongs to it.
+/// The error for creating an element that already exists, with its failure report.
 fn exists(new: Node<'_>) -> StoreError {
     let mut report = Doc::new("failed");
     let update = report.append_element(report.root_id(), "failed_update");

@@ -1,7 +1,7 @@
 //! Keeps new changes within the schema that a CIB declares, so that Pacemaker can still read it.
 //!
-//! This is checked where a change is requested, and not by every replica: those of release 0.1.0
-//! accept more, and all replicas must come to the same result.
+//! The check runs on the requesting node, not on every replica, because release 0.1.0 replicas accept more
+//! and all replicas must reach the same result.
 
 use cib_schema::{Schema, lacks_additions};
 use cib_xml::Doc;
@@ -10,10 +10,10 @@ use crate::apply::{Context, apply};
 use crate::error::{ErrorKind, StoreError};
 use crate::operation::{Operation, Who};
 
-/// Refuses a change that uses something from a later schema than the declared one.
+/// Rejects a change that uses a feature of a later schema than the declared one.
 ///
 /// # Errors
-/// What that is. Any other reason to refuse the change is left to [`apply`].
+/// Names the feature. All other checks are left to [`apply`].
 pub fn fits_declared_schema(doc: &Doc, op: &Operation, who: &Who) -> Result<(), StoreError> {
     let is_old =
         doc.root().attr("validate-with").and_then(Schema::named).is_some_and(lacks_additions);
@@ -31,7 +31,7 @@ pub fn fits_declared_schema(doc: &Doc, op: &Operation, who: &Who) -> Result<(), 
     }
 }
 
-/// A search in the text, which spares most changes the copy of the CIB.
+/// A cheap text search that lets most changes skip copying the CIB.
 fn may_name_old_schema(op: &Operation) -> bool {
     match op {
         Operation::Create { xml, .. }

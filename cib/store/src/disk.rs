@@ -1,4 +1,4 @@
-//! What a node stores of its CIB: the contents of `cib.xml`, `cib.xml.sig` and `cib.journal`.
+//! The on-disk CIB format: `cib.xml`, `cib.xml.sig` and `cib.journal`.
 
 use std::sync::Arc;
 
@@ -8,16 +8,16 @@ use crate::journal::{self, NOT_STORED};
 pub use crate::journal::{Change, Found, Tail};
 use crate::version::{Standing, Term, Version};
 
-/// What is to be written.
+/// A write request.
 #[derive(Clone, Debug)]
 pub enum Save {
-    /// The whole CIB, to `cib.xml`; the journal is then empty. The first write of a daemon is one.
+    /// Write the whole CIB to `cib.xml` and empty the journal. Always a daemon's first write.
     Whole(Arc<Doc>),
-    /// What has changed since the last write, to the journal.
+    /// Append the changes since the last write to the journal.
     Changes(Vec<Change>),
 }
 
-/// What is written to disk for one state of the configuration.
+/// The file contents for one configuration state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     /// The content of `cib.xml`.
@@ -29,13 +29,11 @@ pub struct Files {
 /// Why the files do not contain a CIB.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// Not text.
     #[error("the file is not UTF-8 text")]
     NotText,
-    /// Not XML.
     #[error("the file is not XML: {0}")]
     NotXml(#[from] cib_xml::ParseError),
-    /// XML, but not a CIB.
+    /// Valid XML, but not a CIB.
     #[error("the file's root element is <{0}>, not <cib>")]
     NotCib(String),
     /// Damaged, or changed by something other than the cluster.
@@ -50,12 +48,11 @@ pub enum DiskError {
     },
 }
 
-/// The beginning of the comment that tells in which term a CIB was stored.
+/// Prefix of the comment that records the term in which a CIB was stored.
 const TERM: &str = " quorate term ";
 
-/// A copy of `doc` in the form in which it is stored: without the status, which is rebuilt, and
-/// with `num_updates` 0. Its standing goes into a comment, which other programs that read the file
-/// ignore.
+/// A copy of `doc` in stored form: without the status, which is rebuilt, and with `num_updates` 0. The
+/// standing is stored in a comment, which other programs ignore.
 pub(crate) fn snapshot(doc: &Doc, standing: Standing) -> Doc {
     let mut out = Doc::new(doc.root().name());
     let root = out.root_id();
@@ -77,9 +74,9 @@ fn note_standing(doc: &mut Doc, standing: Standing) {
     doc.append_comment(doc.root_id(), &text);
 }
 
-/// Removes the standing from a stored document and returns it. Whatever is missing is derived from the
-/// version of the document. Only the last such comment is meant: others came with a file that somebody
-/// has loaded, and the journal counts them.
+/// Removes and returns a stored document's standing. Missing values are derived from its version. Only the
+/// last such comment counts; earlier ones came from a file that a user loaded, and journal positions include
+/// them.
 pub(crate) fn take_standing(doc: &mut Doc) -> Standing {
     let committed = Version { num_updates: 0, ..Version::of(doc) };
     let mut found = Standing { term: Term::default(), committed, reserved: 0 };
@@ -117,9 +114,8 @@ pub fn from_bytes(xml: &[u8], sig: Option<&[u8]>) -> Result<Doc, DiskError> {
     Ok(recover(xml, sig.unwrap_or_default(), &[])?.cib())
 }
 
-/// The contents of `cib.xml.sig` while `cib.xml` is being replaced, if that has the digest `former`:
-/// the digests of the new file and of the previous one, one per line, so that a crash never leaves a
-/// file without a matching digest.
+/// The contents of `cib.xml.sig` while a `cib.xml` with digest `former` is being replaced: the new and old
+/// digests, one per line, so that a crash never leaves a file without a matching digest.
 pub fn sign(new: &Files, former: Option<&str>) -> Vec<u8> {
     let mut digests = new.sig.clone();
     if let Some(former) = former {
@@ -132,11 +128,11 @@ pub fn sign(new: &Files, former: Option<&str>) -> Vec<u8> {
 /// A CIB that was read from files.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// In the form in which it is stored: see [`snapshot`].
+    /// The CIB in stored form; see [`snapshot`].
     pub stored: Doc,
     /// The digest of `cib.xml`.
     pub digest: String,
-    /// What the journal has added to it.
+    /// The result of replaying the journal.
     pub journal: Found,
 }
 
@@ -152,12 +148,11 @@ impl Recovered {
     }
 }
 
-/// Reads `cib.xml` if one of the digests in `cib.xml.sig` matches, and makes the changes in the
-/// journal that belong to it. A file without digests was put there by an operator, and is accepted
-/// as it is.
+/// Reads `cib.xml` if a digest in `cib.xml.sig` matches, and replays its journal. A file without digests was
+/// installed by an operator and is accepted as it is.
 ///
 /// # Errors
-/// If `cib.xml` is not a CIB, or none of the digests is its own.
+/// If `cib.xml` is not a CIB or matches none of the digests.
 pub fn recover(xml: &[u8], sig: &[u8], journal: &[u8]) -> Result<Recovered, DiskError> {
     let text = std::str::from_utf8(xml).map_err(|_| DiskError::NotText)?;
     let mut doc = Doc::parse(text)?;

@@ -33,21 +33,20 @@ pub enum ErrorKind {
     NotInTransaction,
     /// The root element of the CIB is damaged.
     Corrupt,
-    /// Too many requests are waiting already.
+    /// Too many requests are queued.
     Busy,
-    /// No reply: the cluster does not run here.
+    /// The cluster is not running on this node.
     NotConnected,
-    /// The membership changed before all members had a write of the cluster itself.
+    /// The membership changed before all members had an internal write.
     Overtaken,
-    /// The reply takes too long.
     TimedOut,
-    /// The daemon has refused the request for its size. Nodes never send this to each other.
+    /// The daemon rejected the request as too large. Never sent between nodes.
     #[serde(skip)]
     TooLarge,
 }
 
 impl ErrorKind {
-    /// The exit status that tools use for it.
+    /// The exit status that tools use for this kind.
     pub fn exit_code(self) -> i32 {
         match self {
             ErrorKind::NoSuchItem => 105,
@@ -123,7 +122,6 @@ impl ErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{}{detail}", kind.text(), if detail.is_empty() { "" } else { ": " })]
 pub struct StoreError {
-    /// The kind of refusal.
     pub kind: ErrorKind,
     /// Details; may be empty.
     pub detail: String,
@@ -137,7 +135,7 @@ impl StoreError {
         StoreError { kind, detail: detail.into(), output: None }
     }
 
-    /// The exit status that tools use for it.
+    /// The exit status that tools use for this error.
     pub fn exit_code(&self) -> i32 {
         self.kind.exit_code()
     }

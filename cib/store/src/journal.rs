@@ -1,11 +1,9 @@
-//! The contents of `cib.journal`: what has changed since `cib.xml` was written.
+//! The format of `cib.journal`, a write-ahead log of the changes since `cib.xml` was written.
 //!
-//! Writing the whole CIB for each change would cost far more than the change itself, so changes are
-//! appended to this file, and `cib.xml` follows when there is time. The first line is the digest of
-//! the `cib.xml` that the changes continue, as in `cib.xml.sig`. Each further line is a change: a
-//! digest and JSON. The digest covers the line and the digest before it, so a line counts only
-//! behind exactly those that it was written behind, whatever a crash or an earlier journal has left
-//! in the file.
+//! Rewriting the whole CIB for each change would cost far more than the change itself, so changes are
+//! appended here and `cib.xml` is rewritten later. The first line is the digest of the base `cib.xml`, as in
+//! `cib.xml.sig`. Each further line is one change: a digest and JSON. The digests form a hash chain, so a
+//! line is valid only after its exact predecessors, regardless of data left by a crash or an earlier journal.
 
 use cib_xml::{Doc, Edit, digest};
 use serde::{Deserialize, Serialize};
@@ -15,18 +13,18 @@ use crate::version::Standing;
 /// The section that is not stored.
 pub(crate) const NOT_STORED: &str = "status";
 
-/// One change, or the beginning of a term.
+/// One change, or the start of a term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// The standing of the CIB after this change.
     #[serde(flatten)]
     pub(crate) standing: Standing,
-    /// The attributes of the root, and what has changed in the configuration.
+    /// The root attributes and the configuration changes.
     edits: Vec<Edit>,
 }
 
 impl Change {
-    /// The change that has led to `doc`; `edits` are all but the root's attributes.
+    /// The change that produced `doc`. `edits` excludes the root attributes.
     pub(crate) fn new(doc: &Doc, standing: Standing, edits: Vec<Edit>) -> Change {
         let mut attributes = cib_xml::attributes(doc, doc.root_id());
         for (name, value) in &mut attributes {
@@ -38,7 +36,7 @@ impl Change {
         Change { standing, edits: std::iter::once(root).chain(edits).collect() }
     }
 
-    /// About how many bytes it has in the file.
+    /// Approximate size in the file, in bytes.
     pub(crate) fn size(&self) -> usize {
         let size = |edit: &Edit| {
             let attributes = edit.attributes.iter().flatten();
@@ -49,7 +47,7 @@ impl Change {
     }
 }
 
-/// The end of a journal, where the next change belongs.
+/// The append position of a journal.
 #[derive(Clone, Debug)]
 pub struct Tail {
     digest: String,
@@ -57,12 +55,12 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// An empty journal that continues the `cib.xml` with this digest.
+    /// An empty journal based on the `cib.xml` with this digest.
     pub fn new(digest: &str) -> Tail {
         Tail { digest: digest.to_owned(), is_empty: true }
     }
 
-    /// The lines for further changes.
+    /// Encodes the lines for further changes.
     pub fn append(&mut self, changes: &[Change]) -> Vec<u8> {
         let mut lines = String::new();
         if std::mem::take(&mut self.is_empty) {
@@ -81,28 +79,28 @@ fn sign(before: &str, json: &str) -> String {
     digest::md5_hex(&[before.as_bytes(), json.as_bytes()].concat())
 }
 
-/// What a journal holds for a CIB.
+/// The result of replaying a journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Found {
-    /// Nothing: there is none, or `cib.xml` contains all of it.
+    /// There is no journal, or `cib.xml` already contains all of it.
     #[default]
     Nothing,
-    /// It continues the CIB.
+    /// The journal belongs to this CIB.
     Changes {
-        /// How many changes have been made again.
+        /// Number of changes replayed.
         made: usize,
-        /// The number of bytes after them that are not whole changes. Usually a crash has
-        /// interrupted a write, and nobody was told that it was done.
+        /// Trailing bytes that are not complete changes, usually from an unacknowledged write interrupted by
+        /// a crash.
         unreadable: usize,
-        /// Whether those include a whole line, which no interrupted write leaves behind.
+        /// Whether those bytes include a complete line, which a torn write cannot explain.
         lost: bool,
     },
-    /// It continues another CIB.
+    /// The journal belongs to another CIB.
     Foreign,
 }
 
-/// Makes the changes in `journal` to `doc`, which was read from a `cib.xml` with the digest `of`;
-/// `earlier` are the digests of files that it has replaced. Returns the last change.
+/// Replays `journal` onto `doc`, which was read from a `cib.xml` with digest `of`. `earlier` lists the
+/// digests of the files it replaced. Returns the last change.
 pub(crate) fn replay(
     doc: &mut Doc,
     of: &str,
@@ -110,12 +108,12 @@ pub(crate) fn replay(
     journal: &[u8],
 ) -> (Found, Option<Change>) {
     let mut lines = journal.split_inclusive(|byte| *byte == b'\n');
-    // Without a whole first line, a crash came when the journal was begun.
+    // An incomplete first line means a crash while the journal was being created.
     let Some(continued) = lines.next().and_then(|line| line.strip_suffix(b"\n")) else {
         return (Found::Nothing, None);
     };
     if continued != of.as_bytes() {
-        // A crash came after `cib.xml` was replaced and before the journal was emptied.
+        // A crash occurred between replacing `cib.xml` and emptying the journal.
         let is_included = earlier.iter().any(|digest| digest.as_bytes() == continued);
         return (if is_included { Found::Nothing } else { Found::Foreign }, None);
     }
@@ -134,7 +132,7 @@ pub(crate) fn replay(
     (Found::Changes { made, unreadable: rest.len(), lost: rest.contains(&b'\n') }, last)
 }
 
-/// Reads a line, and its digest, if it belongs behind the one with the digest `before`.
+/// Parses a line and returns its digest, if it chains to the digest `before`.
 fn change(before: &str, line: &[u8]) -> Option<(String, Change)> {
     let line = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
     let (digest, json) = line.split_once(' ')?;

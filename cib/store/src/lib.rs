@@ -1,9 +1,8 @@
-//! The replicated CIB: versions, operations, sync and merge, as a pure machine.
+//! The replicated CIB: versions, operations, sync and merge, as a pure state machine.
 //!
-//! [`apply`] carries out an [`Operation`] on a CIB, for replicas as well as for tools that work on
-//! files. [`Store`] replicates a CIB over a total order of messages: every member applies the same
-//! operations in the same order, so all have the same CIB. The module `machine` describes the
-//! guarantees.
+//! [`apply`] executes an [`Operation`] on a CIB, both for replicas and for tools that work on files.
+//! [`Store`] replicates a CIB over totally ordered messages: every member applies the same operations in the
+//! same order, so all have the same CIB. The `machine` module describes the guarantees.
 
 #![forbid(unsafe_code)]
 

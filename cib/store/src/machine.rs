@@ -1,47 +1,44 @@
-//! The replica.
+//! The replica state machine.
 //!
-//! Every change is broadcast, and applied by all members in the order of the ring, so the members
-//! of a view have the same CIB. The guarantees:
+//! Every change is broadcast and applied by all members in ring order, so the members of a view have the same
+//! CIB. The guarantees:
 //!
-//! * A write is answered once it has been applied locally and, if it changed the configuration,
-//!   once the partition has quorum and the change is on the disks of nodes with a majority of the
-//!   configured votes (or of all members, if these have fewer). So what was acknowledged survives
-//!   every failure that leaves a quorum.
-//! * A partition may have quorum although another one may have it as well (`two_node`, or by an
-//!   operator's decision): see [`View::exclusive`]. There, such a write is answered only once all
-//!   other nodes are known to be down, by a fence or an orderly shutdown, and no member has met
-//!   them since. This begins a new generation, which wins over whatever those nodes have done in
-//!   views of their own. Without fencing, nothing is ever known about a lost node, so writes do not
-//!   wait for that, and what was acknowledged may lose against the state of the other partition.
-//! * A generation may reach the disks of only some members, and would then win over a majority that
-//!   goes on without these. So a partition with more than one member first reserves it, on as many
-//!   disks as an acknowledgement needs. A majority that finds such a reservation begins a later
-//!   generation, in the same way, before it acknowledges anything.
-//! * A partition that is [outnumbered](View::outnumbered) counts as one without quorum here, except that
-//!   its status can be changed.
-//! * When a view begins, the members compare their states. If these differ, the same rule selects
-//!   one on all of them: the highest term (generation, then view), then the latest change from a
-//!   quorate view, then the highest version, then a node that has been in sync since it started,
-//!   then the lowest node id. The owner of that state sends it, and all members take it over at the
-//!   same point of the order. A state that has lost is handed out to be kept in a file, unless the
-//!   winner has seen it before.
-//! * The term names the last quorate view that a state has been through. In a quorate view it is
-//!   the view's number, or more if a member brought a term that is as high; any other view keeps
-//!   the highest one that was brought. A state is stored with its term, and a disk counts for an
-//!   acknowledgement only if it has the view's term. Any two quorate views share a node, so what
-//!   was acknowledged in a term is part of the state that wins in every later one. A node that was
-//!   left behind in an older term loses, however high its version. (A counter of views would not
-//!   do: if a view ends early, only some of its members have counted it, and the others may later
-//!   reach the same number in another view.)
-//! * The version never goes back: if a state that has lost had a higher one, the winner's state
-//!   gets one that is higher still.
-//! * A write is applied at most once, even if it is repeated after a change of the membership: the
-//!   results of past writes are part of the replicated state.
-//! * Writes of the cluster's own parts are not repeated in a new view ([`ErrorKind::Overtaken`]):
-//!   they describe the old one, and those parts publish their present state again.
+//! * A write is acknowledged once it has been applied locally. A configuration change also requires quorum
+//!   and must be on the disks of nodes with a majority of the configured votes (or of all members, if they
+//!   have fewer). Acknowledged writes therefore survive every failure that leaves a quorum.
+//! * Two partitions may both be quorate (`two_node`, or an operator override); see [`View::exclusive`]. In
+//!   such a partition, a configuration change is acknowledged only once all other nodes are known to be down,
+//!   through fencing or a clean shutdown, and no member has seen them since. This starts a new generation,
+//!   which wins over anything those nodes did in their own views. Without fencing, a lost node's state is
+//!   never known, so writes do not wait, and an acknowledged write may lose against the other partition's
+//!   state.
+//! * A generation that reached only some members' disks would win over a majority that continues without
+//!   them. A partition with more than one member therefore first reserves the generation on as many disks as
+//!   an acknowledgement needs. A majority that finds such a reservation starts a later generation in the same
+//!   way before acknowledging anything.
+//! * An [outnumbered](View::outnumbered) partition is treated as inquorate, except that its status can be
+//!   changed.
+//! * At the start of a view the members compare their states. If these differ, all apply the same rule to
+//!   choose one: the highest term (generation, then view), then the latest change from a quorate view, then
+//!   the highest version, then a node that has been in sync since it started, then the lowest node id. The
+//!   winner sends its state, and all members adopt it at the same point in the total order. A losing state is
+//!   emitted to be saved in a file, unless it is in the winner's history.
+//! * A state's term identifies the last quorate view it was part of. In a quorate view the term is the view
+//!   id, or higher if a member already had a term that high; any other view keeps its members' highest term.
+//!   A state is stored with its term, and a disk counts towards an acknowledgement only if it has the view's
+//!   term. Any two quorate views share a node, so a write acknowledged in one term is part of the winning
+//!   state in every later term. A node from an older term loses regardless of its version. (A view counter
+//!   would not work: if a view ends early, only some members count it, and the others may later reach the
+//!   same number in another view.)
+//! * The version never decreases: if a losing state had a higher version, the winning state gets a still
+//!   higher one.
+//! * A write is applied at most once, even if it is resent after a membership change, because the results of
+//!   past writes are part of the replicated state.
+//! * Internal writes are not resent in a new view ([`ErrorKind::Overtaken`]). They describe the old view, and
+//!   their authors republish their current state.
 //!
-//! All members take over a state at the same message of the order, and a write is only applied in
-//! the view in which it was sent, so no write is ever lost between two states of the CIB.
+//! All members adopt a state at the same message in the total order, and a write is only applied in the view
+//! in which it was sent, so no write is lost between two states of the CIB.
 
 mod agree;
 mod disks;
@@ -62,54 +59,50 @@ use crate::message::{Done, Lineage, Message, State, Write, WriteId};
 use crate::operation::{Operation, Who};
 use crate::version::{Standing, Term, Version};
 
-/// Why the configuration is not changed in a partition that is [outnumbered](View::outnumbered).
+/// Error for configuration changes in an [outnumbered](View::outnumbered) partition.
 pub const OUTNUMBERED: &str = "Systole runs on too few nodes, and the others could go on without \
                                this change; start it on a majority with 'systole cluster start'";
-/// The maximum number of unanswered writes of one node that are under way; further ones wait.
+/// Maximum unanswered writes in flight per node; further ones are queued.
 const WINDOW: u64 = 256;
-/// The maximum number of requests that wait at one node.
+/// Maximum queued requests per node.
 const REQUESTS_MAX: usize = 16_384;
-/// If a write to disk contains this many changes, they are treated as a stream: the disk then rests
-/// for as long as the write took. So more changes share a write, after which each member has to hear
-/// from all others. A client that waits for each change has two in one write only on a disk that is
-/// slower than those it waits for.
+/// Group commit threshold. After a disk write with this many changes, the next write is delayed by as long as
+/// that one took, so more changes share a write and its all-to-all round of reports. A synchronous client
+/// only gets two changes into one write on a disk slower than those it waits for.
 const STREAM: u32 = 2;
-/// The maximum time from the beginning of a write to the end of the rest after it.
+/// Upper limit for a disk write plus the delay after it.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
-/// How long the configuration has to stay as it is before `cib.xml` follows the journal.
+/// How long the configuration must be idle before the journal is checkpointed to `cib.xml`.
 const REST: Duration = Duration::from_secs(1);
-/// The maximum time by which `cib.xml` is behind the journal.
+/// Maximum time that `cib.xml` may lag behind the journal.
 const BEHIND_MAX: Duration = Duration::from_secs(5);
-/// The maximum size of the journal in bytes, and of what waits to be appended to it: when it is
-/// reached, the whole CIB is written.
+/// Maximum size in bytes of the journal and of the changes queued for it. At this size the whole CIB is
+/// written.
 const JOURNAL_MAX: usize = 8 << 20;
-/// The number of earlier states of the configuration by which a winner recognises an older version
-/// of itself.
+/// Number of past configuration states that a winner keeps to recognize its own ancestors.
 const HISTORY_MAX: usize = 64;
-/// How long members may take to report their state before that is logged; the interval then
-/// doubles.
+/// Delay before missing member states are logged; the interval then doubles.
 const STATES_WAIT: Duration = Duration::from_secs(5);
-/// How long a write to disk may take before that is logged. After as long again the disk counts as
-/// failed, if those of other members work.
+/// A disk write that takes this long is logged. After twice as long the disk counts as failed, provided that
+/// other members' disks work.
 const WRITE_MAX: Duration = Duration::from_secs(60);
 
-/// What a replica starts with.
+/// A replica's initial state and settings.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// This node.
     pub local: NodeId,
-    /// Its name, for `update-origin`.
+    /// The node name, for `update-origin`.
     pub uname: String,
     /// Identifies this start of the node.
     pub incarnation: Incarnation,
-    /// All configured nodes that keep a CIB, with their votes.
+    /// All configured nodes that store a CIB, with their votes.
     pub votes: BTreeMap<NodeId, u32>,
-    /// How many votes are expected, also of those that keep none.
+    /// Expected votes, including those of nodes that store no CIB.
     pub expected_votes: u32,
     /// The CIB from disk, or [`crate::empty_cib`].
     pub doc: Doc,
-    /// The most of a CIB, in bytes, that is sent in one message. The last one also has the results of past
-    /// writes.
+    /// Maximum CIB bytes per message. The last message also carries the results of past writes.
     pub part_max: usize,
 }
 
@@ -127,48 +120,41 @@ pub enum Input {
     },
     /// A message arrived in order.
     Delivered {
-        /// The sender.
         sender: NodeId,
-        /// The message.
         message: Message,
     },
     /// A local client requests a change. Queries are answered from [`Store::snapshot`].
     Request {
-        /// Identifies the request in the reply; unique among those that wait.
+        /// Identifies the request in the reply; unique among pending requests.
         id: u64,
-        /// Who requests it.
         who: Who,
-        /// The change.
         op: Operation,
         /// Make the change even without quorum.
         force: bool,
         /// Wall clock in seconds since 1970.
         now_seconds: i64,
     },
-    /// What [`Effect::Persist`] has asked for is on disk.
+    /// The write requested by [`Effect::Persist`] is on disk.
     Persisted {
         /// The version of [`Effect::Persist`].
         version: Version,
     },
 }
 
-/// What a replica wants to be done.
+/// An action for the driver.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Broadcast to all members, including this one, in total order.
     Broadcast(Message),
-    /// Write to disk, then send [`Input::Persisted`]. There is only one at a time.
+    /// Write to disk, then send [`Input::Persisted`]. At most one write is in flight.
     Persist {
-        /// What to write.
         save: disk::Save,
         /// The version that is then on disk.
         version: Version,
     },
     /// The reply to a request.
     Reply {
-        /// The request.
         id: u64,
-        /// The reason, if it was refused.
         result: Result<(), StoreError>,
     },
     /// The CIB changed.
@@ -177,39 +163,35 @@ pub enum Effect {
         old: Version,
         /// The version after.
         new: Version,
-        /// The changes.
         patch: Arc<Doc>,
         /// Whether the configuration changed.
         config_changed: bool,
-        /// The node that the change comes from.
+        /// The originating node.
         origin: NodeId,
-        /// Who requested what; `None` if the CIB was taken over from `origin`.
+        /// The request behind the change; `None` if the CIB was adopted from `origin`.
         asked: Option<Requested>,
     },
-    /// This state lost against another one whose history does not include its configuration.
+    /// The local state lost against one whose history does not include its configuration.
     SetAside {
-        /// The state.
         doc: Doc,
         /// The reason, in a sentence.
         reason: String,
     },
-    /// Something that an operator should know.
+    /// A warning to log for the operator.
     Warning(String),
-    /// This node cannot hold the common CIB, so it must not go on as a member.
+    /// This node cannot hold the shared CIB and must leave the cluster.
     Failed(String),
-    /// The CIB cannot be written to this, although there was no error.
+    /// Writes of the CIB to this location hang without an error.
     CannotWrite(String),
     /// All members of the view have the same CIB.
     Synced {
-        /// Its version.
         version: Version,
     },
 }
 
-/// Who requested which change, and when.
+/// The author, kind and time of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requested {
-    /// The client.
     pub who: Who,
     /// The name of the operation, see [`Operation::name`].
     pub operation: &'static str,
@@ -226,7 +208,7 @@ struct Pending {
     sent: bool,
 }
 
-/// A request that was applied and waits for the disks.
+/// An applied request that is waiting to become durable.
 #[derive(Clone, Debug)]
 struct Applying {
     request: u64,
@@ -244,11 +226,11 @@ enum Phase {
     Adopting {
         winner: NodeId,
         lost: bool,
-        /// The members that cannot read it.
+        /// Members that cannot read the winner's state.
         unreadable: BTreeMap<NodeId, String>,
-        /// The parts of it that have come.
+        /// The parts received so far.
         heard: String,
-        /// At the winner: what it has yet to send, and the version that the CIB gets.
+        /// On the winner: the data still to send, and the CIB's new version.
         unsent: Option<(String, Version)>,
     },
     Synced,
@@ -263,7 +245,7 @@ pub struct Store {
     votes: BTreeMap<NodeId, u32>,
     expected_votes: u32,
     doc: Doc,
-    /// A copy of the current `doc`, if one was requested since the last change.
+    /// A cached copy of `doc`, if one was requested since the last change.
     copy: Option<Arc<Doc>>,
     version: Version,
     part_max: usize,
@@ -273,18 +255,18 @@ pub struct Store {
     phase: Phase,
     /// See the module's documentation.
     term: Term,
-    /// The highest term that a member brought into the view, and what belongs to it.
+    /// The highest term among the view's members, with its associated state.
     view_term: Term,
-    /// Nodes that a member has met since the CIB last recorded them as down.
+    /// Nodes that a member has seen since the CIB last recorded them as down.
     met: BTreeSet<NodeId>,
     /// The highest generation that any partition is known to have reserved.
     reserved: u64,
-    /// How far this view has come with a generation of its own.
+    /// This view's progress in starting its own generation.
     generation: Generation,
     /// The CIB no longer records them as down.
     said_unsettled: bool,
     view_committed: Version,
-    /// The version of the last change made in a quorate view, or of the CIB when one began.
+    /// The version of the last change in a quorate view, or of the CIB at the start of one.
     committed: Version,
     lived: bool,
     done: Done,
@@ -292,20 +274,20 @@ pub struct Store {
     next_seq: u64,
     pending: VecDeque<Pending>,
     applying: Vec<Applying>,
-    /// What each member has on disk, as far as it has reported it: the newest term and version.
+    /// The newest term and version that each member has reported as durable.
     durable: BTreeMap<NodeId, (Term, Version)>,
-    /// The same for the local disk, and what is being written to it.
+    /// The same for the local disk, and the write in progress.
     local_durable: (Term, Version),
     persisting: Option<disks::Writing>,
-    /// What has to be written next.
+    /// Changes not yet written.
     unsaved: Unsaved,
-    /// During a stream of changes: until when the disk rests after the last write.
+    /// During a stream of changes, the end of the delay after the last write.
     rest_until: Option<Instant>,
-    /// Until when a write waits for more changes.
+    /// Deadline for batching more changes into the next write.
     write_after: Option<Instant>,
     /// `None` if `cib.xml` is up to date.
     journal: Option<Journal>,
-    /// When to report next whose states are missing, and how long that has taken.
+    /// When to next log the missing member states, and how long they have been missing.
     states_due: Option<(Instant, Duration)>,
     now: Instant,
     effects: VecDeque<Effect>,
@@ -363,13 +345,11 @@ impl Store {
         &self.doc
     }
 
-    /// The CIB, including the status, for use elsewhere. The first call after a change makes a
-    /// copy.
+    /// A shareable copy of the CIB, including the status. The first call after a change makes the copy.
     pub fn snapshot(&mut self) -> Arc<Doc> {
         Arc::clone(self.copy.get_or_insert_with(|| Arc::new(self.doc.clone())))
     }
 
-    /// Its version.
     pub fn version(&self) -> Version {
         self.version
     }
@@ -404,7 +384,6 @@ impl Store {
         let _ = self.doc.compact();
     }
 
-    /// Handles the passing of time.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.now = now;
         if self.save_due().is_some_and(|at| at <= now) {
@@ -414,7 +393,6 @@ impl Store {
         self.ask_for_states();
     }
 
-    /// The next effect to carry out.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -450,7 +428,7 @@ impl Store {
         self.tell_state();
     }
 
-    /// Ends writes that are not repeated in the new view.
+    /// Fails the writes that are not resent in the new view.
     fn overtaken(&mut self, writes: VecDeque<Pending>) {
         for pending in writes {
             self.reply(pending.request, Err(ErrorKind::Overtaken.into()));
@@ -500,8 +478,8 @@ impl Store {
         self.send_pending();
     }
 
-    /// Looks up the results of this node's writes in the common state. Writes of clients that are
-    /// not part of it are broadcast again.
+    /// Looks up this node's pending writes in the shared state, and rebroadcasts client writes that are not
+    /// part of it.
     fn resolve_pending(&mut self) {
         let applying = std::mem::take(&mut self.applying);
         let applied = applying.into_iter().map(|a| Pending {
@@ -559,14 +537,14 @@ impl Store {
         self.send_pending();
     }
 
-    /// Broadcasts waiting requests as far as the window allows, and refuses those that need a
-    /// quorum that does not exist.
+    /// Broadcasts queued requests as far as the window allows, and rejects those that lack the required
+    /// quorum.
     fn send_pending(&mut self) {
         if !self.is_synced() {
             return;
         }
         let view = &self.view;
-        // Whoever runs resources has to be able to give up a ticket.
+        // A partition that runs resources must be able to revoke a ticket.
         let has_quorum =
             |write: &Write| view.quorate || view.outnumbered && write.op.is_status_only();
         let mut refused = Vec::new();
@@ -648,7 +626,7 @@ impl Store {
         if config_changed {
             self.remember_lineage();
         }
-        // Somebody may raise the version alone.
+        // A client may raise only the version.
         let stored = config_changed || !old.same_config(new);
         self.note_unsaved(edits, stored);
         if let Some(patch) = patch {
@@ -690,7 +668,7 @@ impl Store {
     }
 }
 
-/// What identifies a state of a configuration within its own history.
+/// Identifies a configuration state within its own history.
 fn lineage(doc: &Doc) -> Lineage {
     let version = Version::of(doc);
     let root = doc.root();

@@ -9,26 +9,21 @@ use crate::error::ErrorKind;
 use crate::operation::{Operation, Who};
 use crate::version::{Term, Version};
 
-/// The number of results of past writes that are remembered for each node: more than it can have
-/// under way.
+/// Results of past writes remembered per node; more than a node can have in flight.
 const RESULTS_MAX: usize = 512;
 
-/// Identifies a write permanently: the node, its start, and a number that increases with each
-/// write.
+/// A permanently unique write id: node, incarnation and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WriteId {
-    /// The node that broadcast it.
     pub origin: NodeId,
-    /// Identifies the start of that node.
     pub incarnation: Incarnation,
-    /// Increases by one with each write since that start.
+    /// Increases by one with each write of this incarnation.
     pub seq: u64,
 }
 
 /// A change of the CIB, applied by all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
-    /// Its id.
     pub id: WriteId,
     /// The view in which it was broadcast. It is not applied in any other view; its origin then
     /// broadcasts it again.
@@ -38,34 +33,31 @@ pub struct Write {
     pub quorate: bool,
     /// The name of the node that broadcast it.
     pub uname: String,
-    /// Who requested it.
     pub who: Who,
     /// Apply even without quorum.
     pub force: bool,
     /// Wall clock of the origin, in seconds since 1970, for `cib-last-written`.
     pub now_seconds: i64,
-    /// The change.
     pub op: Operation,
 }
 
 /// The state of a member when a view begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The view that this is meant for; in others it is ignored.
+    /// The view this state is for; it is ignored in any other.
     pub view: u64,
-    /// The version.
     pub version: Version,
     /// The digest of everything that replicas have to agree on.
     pub digest: String,
     /// Digest of the configuration alone.
     pub config_digest: String,
-    /// The last quorate view that its CIB was part of, see [`crate::Store`].
+    /// The last quorate view that the member's CIB was part of; see [`crate::Store`].
     pub term: Term,
     /// The version of its last change from a quorate view.
     pub committed: Version,
     /// Whether the node has been in sync since it started.
     pub lived: bool,
-    /// Nodes that it has met since the CIB last recorded them as down, ascending.
+    /// Nodes that the member has seen since the CIB last recorded them as down, ascending.
     pub met: Vec<NodeId>,
 }
 
@@ -85,9 +77,8 @@ impl Done {
     /// Records that a write is being applied; returns false if it was applied before.
     pub(crate) fn begin(&mut self, id: WriteId) -> bool {
         let of = self.0.entry(id.origin).or_default();
-        // The order of the messages tells which start is newer, not its number: a node that has
-        // lost its state may begin with a lower one, and nothing from its earlier start can follow
-        // in the order.
+        // Message order, not the incarnation number, determines which start is newer. A node that lost its
+        // state may restart with a lower number, and no message from its earlier start can follow.
         if id.incarnation != of.incarnation {
             *of = DoneOf { incarnation: id.incarnation, ..Default::default() };
         }
@@ -97,8 +88,7 @@ impl Done {
     pub(crate) fn finish(&mut self, id: WriteId, result: Option<ErrorKind>) {
         let of = self.0.entry(id.origin).or_default();
         of.results.insert(id.seq, result);
-        // Only a limited number of writes of an origin are under way, so older ones are never
-        // repeated.
+        // An origin has a bounded number of writes in flight, so older ones are never resent.
         while of.results.len() > RESULTS_MAX {
             if let Some((seq, _)) = of.results.pop_first() {
                 of.floor = seq + 1;
@@ -128,43 +118,37 @@ pub enum Message {
     Write(Write),
     /// The state of the sender.
     State(State),
-    /// The CIB that all members of this view take over.
+    /// The CIB that all members of this view adopt.
     Full {
-        /// The view that this is for.
         view: u64,
-        /// The CIB, or what follows the last [`Message::Part`].
+        /// The CIB, or its remainder after the last [`Message::Part`].
         xml: String,
-        /// The version that it gets.
+        /// The CIB's new version.
         version: Version,
         /// Results of past writes.
         done: Done,
-        /// The last states of its configuration.
+        /// The configuration's most recent states.
         history: Vec<Lineage>,
     },
-    /// The CIB of [`Message::Full`] cannot be read here, for this reason.
+    /// The sender cannot read the CIB in [`Message::Full`].
     Unreadable {
-        /// The view that it was for.
         view: u64,
-        /// The reason.
         reason: String,
     },
     /// The sender's disk holds this version.
     Persisted {
-        /// The term that it was written in.
+        /// The term in which the version was written.
         term: Term,
-        /// The version.
         version: Version,
     },
-    /// The beginning of the CIB of [`Message::Full`], or more of it, if it is too long for one message.
+    /// A leading part of a [`Message::Full`] CIB that is too large for one message.
     Part {
-        /// The view that this is for.
         view: u64,
-        /// What follows the part before it.
+        /// The next chunk.
         xml: String,
     },
     /// Precedes [`Message::State`] if the sender knows of a reserved generation that its CIB does not have.
     Reserved {
-        /// The generation.
         generation: u64,
     },
 }
@@ -175,21 +159,21 @@ pub enum Message {
 pub struct BadMessage(String);
 
 impl Message {
-    /// The first version of the protocol between nodes with [`Message::Reserved`].
+    /// First cluster protocol version with [`Message::Reserved`].
     pub const RESERVED_SINCE: u8 = 11;
 
-    /// The message as bytes.
+    /// Encodes the message.
     ///
     /// # Panics
-    /// Never: all of it can be encoded.
+    /// Never; every message is encodable.
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("every message can be encoded")
     }
 
-    /// Reads what [`Message::encode`] wrote.
+    /// Decodes the output of [`Message::encode`].
     ///
     /// # Errors
-    /// If it is something else.
+    /// If the bytes are not a valid message.
     pub fn decode(bytes: &[u8]) -> Result<Message, BadMessage> {
         postcard::from_bytes(bytes).map_err(|e| BadMessage(e.to_string()))
     }

@@ -21,7 +21,6 @@ pub enum Target {
 pub enum Operation {
     /// Reads a part of the CIB; never sent to other nodes.
     Query {
-        /// What to read.
         target: Target,
         /// Whether to leave out the children of the selected elements.
         no_children: bool,
@@ -39,7 +38,6 @@ pub enum Operation {
     Modify {
         /// Where to search.
         target: Target,
-        /// The element.
         xml: String,
         /// Add the element if there is none to merge it into.
         allow_create: bool,
@@ -55,7 +53,6 @@ pub enum Operation {
     },
     /// Deletes everything that an XPath expression selects.
     DeleteAll {
-        /// What to delete.
         xpath: String,
     },
     /// Replaces the element with the same name and id.
@@ -67,7 +64,6 @@ pub enum Operation {
     },
     /// Applies a patchset of format 2.
     Patch {
-        /// The patchset.
         xml: String,
     },
     /// Removes the complete configuration and status.
@@ -79,7 +75,7 @@ pub enum Operation {
         /// Name of the latest schema wanted, such as `pacemaker-3.10`.
         max: Option<String>,
     },
-    /// Carries out all of these operations or none.
+    /// Executes these operations atomically.
     Transaction(#[serde(with = "flat")] Vec<Operation>),
 }
 
@@ -131,7 +127,7 @@ impl From<Edit> for Operation {
 }
 
 impl Operation {
-    /// Records facts that the cluster itself maintains: all of them or none.
+    /// An operation that atomically records cluster-maintained state.
     pub fn record(updates: &[Update]) -> Operation {
         let edits = updates.iter().flat_map(Update::edits);
         Operation::Transaction(edits.map(Operation::from).collect())
@@ -153,12 +149,12 @@ impl Operation {
         Operation::Query { target: Target::Whole, no_children: false, paths: false }
     }
 
-    /// Whether it changes nothing.
+    /// Whether the operation is read-only.
     pub fn is_query(&self) -> bool {
         matches!(self, Operation::Query { .. })
     }
 
-    /// Its name in messages and reports.
+    /// The operation's name in messages and reports.
     pub fn name(&self) -> &'static str {
         match self {
             Operation::Query { .. } => "cib_query",
@@ -174,7 +170,7 @@ impl Operation {
         }
     }
 
-    /// Whether it names the status section as its target, whose content is not validated.
+    /// Whether the target is the status section, which is not validated.
     pub(crate) fn is_status_only(&self) -> bool {
         let target = match self {
             Operation::Create { target, .. }
@@ -188,18 +184,18 @@ impl Operation {
     }
 }
 
-/// Who asks.
+/// The identity of a requester.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Who {
-    /// Name of the user, as the local system or the tool says.
+    /// The user name, as reported by the local system or the tool.
     pub user: String,
     /// The user's groups, for access control.
     pub groups: Vec<String>,
     /// Name of the program.
     pub client: String,
-    /// What the program was told to do, as `resource create`; empty if it is not known.
+    /// The program's subcommand, such as `resource create`; empty if unknown.
     pub command: String,
-    /// The cluster itself: no access control, and no need for quorum.
+    /// An internal request from the cluster, exempt from access control and quorum.
     pub internal: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Changes of the configuration that are taken back unless somebody confirms them in time.
+//! Configuration changes that are rolled back unless confirmed in time.
 //!
-//! The CIB itself holds the reverse change and the deadline, in a block of options of its own. So both are
-//! wherever the change is, and any member can take it back.
+//! The reverse patch and the deadline are stored in a dedicated option block of the CIB. They are thus
+//! replicated with the change, and any member can roll it back.
 
 use cib_model::Time;
 use cib_xml::patch::{self, Positions};
@@ -10,24 +10,25 @@ use cib_xml::{Doc, Node, NodeId, Style};
 use crate::operation::{Operation, Target};
 use crate::version::Version;
 
-/// The block for a change that waits. It exists only then, and whoever deletes it confirms the change.
+/// Path of the block that holds an unconfirmed change. It exists only while one is pending; deleting it
+/// confirms the change.
 pub const PATH: &str =
     "/cib/configuration/crm_config/cluster_property_set[@id='systole-unconfirmed']";
 const BLOCK: &str = "systole-unconfirmed";
 const UNTIL: &str = "unconfirmed-until";
-// Both may have former passwords, so `cib_model::SECRET_NAMES` has the name.
+// Both values may contain old passwords, so `cib_model::SECRET_NAMES` matches these names.
 const CHANGE: &str = "unconfirmed-change";
 const BACK: &str = "unconfirmed-change-back";
 
-/// The most that a change and its reverse may have together, in bytes of XML.
+/// Maximum combined size of a change and its reverse, in bytes of XML.
 const SIZE_MAX: usize = 1 << 20;
 
-/// Whether an element of `crm_config` holds a change that waits.
+/// Whether an element of `crm_config` holds an unconfirmed change.
 pub fn is_holder(element: Node<'_>) -> bool {
     element.attr("id") == Some(BLOCK)
 }
 
-/// The element that holds the change that waits, if there is one.
+/// The element that holds the unconfirmed change, if any.
 pub fn holder(cib: &Doc) -> Option<Node<'_>> {
     let options = cib.root().child("configuration")?.child("crm_config")?;
     options.children().find(|element| is_holder(*element))
@@ -38,13 +39,13 @@ fn value<'a>(holder: Node<'a>, name: &str) -> Option<&'a str> {
     pairs.find(|pair| pair.attr("name") == Some(name))?.attr("value")
 }
 
-/// When the change that waits is taken back: at once if somebody has removed the time.
+/// The rollback time of the unconfirmed change; immediately if the deadline was removed.
 pub fn deadline(cib: &Doc) -> Option<Time> {
     let until = value(holder(cib)?, UNTIL).and_then(|until| Time::parse(until, None));
     Some(until.unwrap_or(Time::from_epoch(0)))
 }
 
-/// What leads from one state to another, whatever the version is by then.
+/// A version-independent patchset between two states.
 fn patchset(from: &Doc, to: &Doc) -> String {
     let mut to = to.clone();
     Version::of(from).write(&mut to);
@@ -57,11 +58,11 @@ fn patchset(from: &Doc, to: &Doc) -> String {
     patch.root().to_xml(Style::Compact)
 }
 
-/// The change from `before` to `after`, to be taken back at the time `until`. The CIB refuses it while another
-/// one waits.
+/// The change from `before` to `after`, to be rolled back at `until`. The CIB rejects it while another change
+/// is unconfirmed.
 ///
 /// # Errors
-/// If it is too large.
+/// If the change is too large.
 pub fn change(before: &Doc, after: &Doc, until: &str) -> Result<Operation, String> {
     let (change, back) = (patchset(before, after), patchset(after, before));
     let size = change.len() + back.len();
@@ -85,7 +86,7 @@ pub fn change(before: &Doc, after: &Doc, until: &str) -> Result<Operation, Strin
     Ok(Operation::Transaction(vec![Operation::Patch { xml: change }, hold]))
 }
 
-/// Removes from a patchset what holds a change, and leaves the change itself.
+/// Removes the rollback bookkeeping from a patchset, leaving the change itself.
 pub fn leave_out(patchset: &mut Doc) {
     patch::ignore(patchset, PATH);
     let adds = |change: &Node<'_>| change.children().any(is_holder);
@@ -94,19 +95,19 @@ pub fn leave_out(patchset: &mut Doc) {
     changes.into_iter().for_each(|change| patchset.detach(change));
 }
 
-/// Takes the change that waits back and keeps later ones. The operation fails with
-/// [`ErrorKind::NoSuchItem`](crate::ErrorKind::NoSuchItem) if the configuration changes before it arrives, be it
-/// by the confirmation.
+/// Rolls back the unconfirmed change while keeping later ones. The operation fails with
+/// [`ErrorKind::NoSuchItem`](crate::ErrorKind::NoSuchItem) if the configuration changes first, including by a
+/// confirmation.
 ///
 /// # Errors
-/// Why that is not possible, if a later change prevents it.
+/// If a later change conflicts with the rollback.
 pub fn taken_back(cib: &Doc) -> Result<Operation, String> {
     let read = |name: &str| Doc::parse(value(holder(cib)?, name)?).ok();
     let (Some(change), Some(back)) = (read(CHANGE), read(BACK)) else {
         return Err(format!("a later change has damaged the options '{BLOCK}', which say how"));
     };
     let undone = patch::undo(cib, &change, &back).or_else(|overlap| {
-        // Somebody may have taken it back already.
+        // The change may already have been reverted.
         let is_undone = patch::undo(cib, &back, &change).is_ok();
         if is_undone { Ok(cib.clone()) } else { Err(overlap.to_string()) }
     });
@@ -158,7 +159,7 @@ mod tests {
         Doc::parse(&cib.root().to_xml(Style::Compact).replacen(from, to, 1)).unwrap()
     }
 
-    /// A change that waits, and the CIB before.
+    /// A CIB with an unconfirmed change, and the CIB before it.
     fn waiting(from: &str, to: &str) -> (Doc, Doc) {
         let before = Doc::parse(CIB).unwrap();
         let after = changed(&before, from, to);
@@ -217,7 +218,7 @@ mod tests {
         let (before, now) = waiting("old", "new");
         let refused = taken_back(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
         assert!(refused.contains("primitive[@id='a']"), "{refused}");
-        // Somebody has taken it back by hand.
+        // The change was reverted manually.
         let undone = changed(&now, "type=\"new\"", "type=\"old\"");
         assert_eq!(told(&done(&undone, &taken_back(&undone).unwrap())), told(&before));
 

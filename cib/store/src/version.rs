@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 pub struct Version {
     /// Set by administrators; never changed by the cluster except on erasing and upgrading.
     pub admin_epoch: u64,
-    /// Grows with every change of the configuration.
+    /// Incremented by every configuration change.
     pub epoch: u64,
-    /// Grows with every other change, and starts at 0 again with each epoch.
+    /// Incremented by every other change, and reset to 0 with each epoch.
     pub num_updates: u64,
 }
 
 impl Version {
-    /// The version that the root element of `doc` says; what is missing or no number counts as 0.
+    /// The version in the root element of `doc`; missing or invalid numbers count as 0.
     pub fn of(doc: &Doc) -> Version {
         let root = doc.root();
         let get = |name| root.attr(name).and_then(|v| v.parse().ok()).unwrap_or(0);
@@ -49,25 +49,25 @@ impl Version {
     }
 }
 
-/// Which quorate view a state of the CIB has been through last; later ones compare greater.
+/// The last quorate view that a CIB state was part of; later terms compare greater.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Term {
-    /// Grows by one when a partition that is quorate without a majority knows that all others are
-    /// down: whatever those have been through in views of their own counts less.
+    /// Incremented when a partition that is quorate without a majority learns that all other nodes are down.
+    /// It then outranks any views those nodes formed on their own.
     pub generation: u64,
-    /// The view, or more.
+    /// The view id, or a higher number.
     pub view: u64,
 }
 
-/// What is stored along with a state of the CIB.
+/// Metadata stored with a CIB state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
     pub(crate) term: Term,
     /// The version of the last change in a quorate view.
     pub(crate) committed: Version,
-    /// A later generation than that of the term, which other nodes may have begun; or 0.
+    /// A generation later than the term's that other nodes may have started; 0 if none.
     #[serde(default)]
     pub(crate) reserved: u64,
 }

@@ -1,4 +1,4 @@
-//! A generation that has reached only some disks does not win over what a later majority acknowledges.
+//! A generation that reached only some disks must not win over writes that a later majority acknowledges.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,7 @@ struct Site {
 struct Run<'a> {
     site: &'a mut Site,
     stores: BTreeMap<u32, (Store, Files)>,
-    /// How many more writes each disk completes; all if it is not named.
+    /// How many more writes each disk completes; unlimited if absent.
     writes: BTreeMap<u32, usize>,
     acknowledged: Vec<u64>,
 }
@@ -93,7 +93,7 @@ impl Run<'_> {
         }
     }
 
-    /// Returns whether it is acknowledged.
+    /// Returns whether the write is acknowledged.
     fn ask(&mut self, id: u64, section: &str, xml: String) -> bool {
         let target = Target::Section(section.to_owned());
         let op = Operation::Modify { target, xml, allow_create: true, score: false };
@@ -124,7 +124,7 @@ impl Run<'_> {
 #[test]
 fn acknowledged_changes_survive_wherever_the_power_fails() {
     let mut outcomes = Vec::new();
-    // How far the disks get: that of node 3 in the half, and those of nodes 2 and 3 in the first majority.
+    // Completed writes: on node 3 in the half partition, and on nodes 2 and 3 in the first majority.
     for (in_half, in_majority) in (0..6).flat_map(|a| (0..5).map(move |b| (a, b))) {
         let disks = (1..=4).map(|n| (n, cib_store::empty_cib())).collect();
         let mut site = Site { disks, runs: 0 };

@@ -1,5 +1,5 @@
-//! The journal of a CIB, whole and damaged: what is read is always a state that the CIB has been in,
-//! and never an older one than the last whole line says.
+//! Recovery from intact and damaged journals. The result is always a past state of the CIB, and never older
+//! than the last complete line.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ struct Node {
     former: Option<disk::Files>,
     journal: Vec<u8>,
     tail: Tail,
-    /// The lengths of the journal at which a write was over, and the CIB that it then stored.
+    /// The journal length after each completed write, with the CIB stored at that point.
     states: Vec<(usize, String)>,
 }
 
@@ -93,7 +93,7 @@ impl Node {
         disk::recover(&self.xml.xml, &self.xml.sig, journal).expect("cib.xml is whole")
     }
 
-    /// Lets time pass until nothing is due.
+    /// Advances time until no timer is pending.
     fn rest(&mut self) {
         while let Some(at) = self.store.poll_timeout() {
             self.now = at;
@@ -197,18 +197,18 @@ fn a_journal_counts_only_for_the_file_that_it_continues() {
         (text(&found.stored), found.journal)
     };
     let now = text(node.store.doc());
-    // A crash came between the renames of both files.
+    // Crash between the renames of the two files.
     assert_eq!(
         read(&old, &sig),
         (now.clone(), Found::Changes { made: 4, unreadable: 0, lost: false })
     );
-    // A crash came before the journal was emptied.
+    // Crash before the journal was emptied.
     assert_eq!(read(&node.xml, &sig), (now.clone(), Found::Nothing));
-    // Somebody has put another file there.
+    // The file was replaced manually.
     assert_eq!(read(&node.xml, &[]), (now, Found::Foreign));
 }
 
-/// Lines of an earlier journal behind those of a later one.
+/// Stale lines of an earlier journal follow those of a later one.
 #[test]
 fn what_an_earlier_journal_has_left_in_the_file_is_not_read() {
     let mut node = with_changes();
@@ -225,7 +225,7 @@ fn what_an_earlier_journal_has_left_in_the_file_is_not_read() {
     }
 }
 
-/// What is written describes each change exactly, also where elements have no id.
+/// The journal describes each change exactly, even for elements without an id.
 #[test]
 fn changes_of_every_kind_are_stored_exactly() {
     let mut node = with_changes();
@@ -278,7 +278,7 @@ fn a_large_change_is_written_as_a_whole_cib() {
     assert_eq!(text(&stored), text(node.store.doc()));
 }
 
-/// A stored file has a comment with the term, and somebody may load it.
+/// A stored file contains the term comment, and a user may load such a file.
 #[test]
 fn changes_after_a_stored_file_was_loaded_are_read() {
     let mut node = with_changes();

@@ -1,4 +1,4 @@
-//! How a CIB that is too long for one message reaches another member.
+//! Transfer of a CIB that is too large for one message.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use cib_store::{Effect, Input, Message, Setup, Store};
 use cib_xml::{Doc, Style};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-/// In the middle of a character of two bytes.
+/// Chosen to split a two-byte character.
 const PART_MAX: usize = 999;
 
 /// Two members on a perfect ring, whose disks respond immediately.

@@ -1,5 +1,5 @@
-//! Replicas over an ideal ring with partitions, crashes and slow disks: they converge, never lose
-//! what was acknowledged, and versions never go back.
+//! Replicas over an ideal ring with partitions, crashes and slow disks. They converge, never lose
+//! acknowledged writes, and versions never decrease.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,7 +13,7 @@ struct Host {
     disk: Doc,
     /// `cib.xml`, `cib.xml.sig` and `cib.journal`.
     files: (disk::Files, Vec<u8>, disk::Tail),
-    /// What is being written, and the configuration that is then on disk.
+    /// Writes in progress, each with the resulting configuration.
     writing: VecDeque<(disk::Save, Version, String)>,
     view: u64,
     highest: Version,
@@ -23,19 +23,19 @@ struct Host {
 struct Cluster {
     hosts: BTreeMap<u32, Option<Host>>,
     disks: BTreeMap<u32, Doc>,
-    /// Messages in order, by view: everybody in the view gets all of them.
+    /// Ordered messages per view, delivered to all its members.
     queues: BTreeMap<u64, VecDeque<(NodeId, Message)>>,
     now: Instant,
     next_view: u64,
     next_incarnation: u64,
     next_request: u64,
-    /// Requests that were acknowledged with success, by what they created.
+    /// Successfully acknowledged requests, identified by the element they created.
     acknowledged: Vec<String>,
     open: BTreeMap<u64, String>,
     refused: usize,
     votes: BTreeMap<NodeId, u32>,
     expected_votes: u32,
-    /// The most of a CIB that is sent in one message.
+    /// Maximum CIB bytes per message.
     part_max: usize,
     two_node: bool,
     said: Vec<String>,
@@ -113,8 +113,8 @@ impl Cluster {
         }
     }
 
-    /// New views. Of what was under way in an old one, those who go on together get the same
-    /// beginning; others another.
+    /// Forms new views. Members that continue together receive the same prefix of the old view's in-flight
+    /// messages; other groups may receive a different one.
     fn partition(&mut self, groups: &[Vec<u32>], rng: &mut Rng) {
         if rng.chance(300) {
             self.deliver_all();
@@ -203,7 +203,7 @@ impl Cluster {
         true
     }
 
-    /// Delivers to those of `group` that are in the view.
+    /// Delivers a message to the members of `group` that are in the view.
     fn deliver(&mut self, view: u64, group: &[u32], sender: NodeId, message: &Message) {
         let present = |n: &&u32| self.hosts[*n].as_ref().is_some_and(|host| host.view == view);
         let present: Vec<u32> = group.iter().filter(present).copied().collect();
@@ -258,7 +258,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until something is due; false if nothing ever is.
+    /// Advances time to the next timer; returns false if there is none.
     fn wait(&mut self) -> bool {
         let hosts = self.hosts.values().flatten();
         let Some(at) = hosts.filter_map(|host| host.store.poll_timeout()).min() else {
@@ -417,7 +417,7 @@ fn a_fresh_node_and_a_stale_one_take_over_without_setting_aside() {
     assert_eq!(c.host(2).set_aside + c.host(3).set_aside, 0);
 }
 
-/// It has lost what it kept of its earlier starts, and its clock was set back.
+/// The node lost its persistent state and its clock was set back.
 #[test]
 fn a_node_that_begins_again_with_a_lower_incarnation_is_served() {
     let mut rng = Rng::new(1);
@@ -449,7 +449,7 @@ fn a_write_repeated_after_a_view_change_is_done_once() {
     c.partition(&[vec![1, 2, 3]], &mut rng);
     c.deliver_all();
     c.request(1, "a", create_op("a"), false);
-    // Nobody gets it: the ring broke.
+    // The ring broke, so no member receives the message.
     c.queues.clear();
     c.partition(&[vec![1, 2, 3]], &mut rng);
     c.deliver_all();
@@ -458,7 +458,7 @@ fn a_write_repeated_after_a_view_change_is_done_once() {
     assert_eq!(c.host(1).store.version().epoch, 1);
 }
 
-/// It tells what was so in a view that is over.
+/// The write describes a view that has ended.
 #[test]
 fn what_a_part_of_the_cluster_wrote_is_not_repeated_after_a_view_change() {
     let mut rng = Rng::new(1);
@@ -473,7 +473,7 @@ fn what_a_part_of_the_cluster_wrote_is_not_repeated_after_a_view_change() {
     c.deliver_all();
     assert_eq!((c.acknowledged.as_slice(), c.refused), (["kept".to_owned()].as_slice(), 1));
     assert!(c.has(2, "kept") && !c.has(2, "lost"));
-    // One that only node 1 has applied, in a partition whose state loses.
+    // A write that only node 1 has applied, in a partition whose state loses.
     c.partition(&[vec![1], vec![2, 3]], &mut rng);
     c.deliver_all();
     c.request_as(internal(), 1, "alone", create_op("alone"), true);
@@ -487,7 +487,8 @@ fn what_a_part_of_the_cluster_wrote_is_not_repeated_after_a_view_change() {
     assert!(c.open.is_empty(), "every request is answered: {:?}", c.open);
 }
 
-/// Node 1 applies changes that nobody else gets; the others go on, acknowledge one, and part.
+/// Node 1 applies changes that no other node receives. The others continue, acknowledge a change, and then
+/// split.
 #[test]
 fn what_was_left_behind_loses_however_high_its_version() {
     let mut rng = Rng::new(1);
@@ -510,7 +511,7 @@ fn what_was_left_behind_loses_however_high_its_version() {
     c.deliver_all();
     assert_eq!(c.acknowledged, ["kept"]);
     assert!(c.host(1).store.version() > c.host(2).store.version());
-    // Also after a restart: the term is on the disk.
+    // This also holds after a restart, because the term is on disk.
     for n in [1, 2] {
         c.crash(n);
         c.boot(n);
@@ -521,7 +522,7 @@ fn what_was_left_behind_loses_however_high_its_version() {
     assert!(c.has(1, "kept"));
 }
 
-/// Delivers `count` messages of the group's view to it and to nobody else.
+/// Delivers `count` messages of the group's view to that group only.
 fn deliver_to(c: &mut Cluster, group: &[u32], count: usize) {
     let view = c.host(group[0]).view;
     for _ in 0..count {
@@ -541,14 +542,14 @@ fn one_with_forced_changes() -> (Cluster, Rng) {
     for name in ["x", "y", "z"] {
         c.request(1, "", create_op(name), true);
     }
-    // The others have not come to an agreement when all are together again.
+    // The others have not finished agreeing when all nodes merge again.
     let alone = c.host(1).view;
     while c.deliver_one(alone) {}
     c.partition(&[vec![1, 2, 3]], &mut rng);
     (c, rng)
 }
 
-/// Only node 1 came to the end of a quorate view's comparison; the others go on without it.
+/// Only node 1 finished a quorate view's state comparison; the others continue without it.
 #[test]
 fn a_view_that_one_member_finished_does_not_win_over_a_later_one() {
     let (mut c, mut rng) = one_with_forced_changes();
@@ -567,7 +568,7 @@ fn a_view_that_one_member_finished_does_not_win_over_a_later_one() {
     assert!(c.has(1, "kept"));
 }
 
-/// Node 2 has heard that node 1's state wins, but not that state.
+/// Node 2 knows that node 1's state wins but has not received it.
 #[test]
 fn who_is_about_to_take_over_a_state_does_not_have_it() {
     let mut rng = Rng::new(1);
@@ -598,8 +599,8 @@ fn who_is_about_to_take_over_a_state_does_not_have_it() {
     assert!(c.has(1, "kept"));
 }
 
-/// Random histories: replicas of a view agree, and what was acknowledged in a quorate partition is
-/// never lost while disks are not.
+/// Random histories: the replicas of a view agree, and writes acknowledged in a quorate partition are never
+/// lost while the disks survive.
 #[test]
 fn random_histories_keep_the_promises() {
     for seed in 0..200 {
@@ -610,7 +611,7 @@ fn random_histories_keep_the_promises() {
 fn random_history(seed: u64) {
     let mut rng = Rng::new(seed);
     let size = 3 + rng.below(3) as u32;
-    // A CIB in several messages may be interrupted between them.
+    // A multi-part CIB transfer may be interrupted.
     let part_max = if seed.is_multiple_of(2) { usize::MAX } else { 400 };
     let mut c = Cluster::with_parts(size, part_max);
     let everyone: Vec<u32> = (1..=size).collect();
@@ -652,7 +653,7 @@ fn random_history(seed: u64) {
             }
             86..94 => c.partition(std::slice::from_ref(&everyone), &mut rng),
             94..97 => {
-                // At most one node is down at a time, so that a majority keeps its memory.
+                // At most one node is down at a time, so that a majority keeps its in-memory state.
                 if let (Some(n), true) = (pick, up.len() as u32 == size) {
                     c.crash(n);
                     c.partition(std::slice::from_ref(&everyone), &mut rng);
@@ -713,7 +714,7 @@ fn one_of_two_acknowledges_only_once_the_other_is_down_and_then_wins_over_it() {
     cluster.deliver_all();
     assert_eq!(cluster.acknowledged, [""; 0], "the other one may have quorum too");
     assert!(cluster.said.iter().any(|t| t.contains("node 1 is not known to be down")));
-    // Node 2 has node 1 fenced.
+    // Node 2 fences node 1.
     cluster.crash(1);
     let internal = Who { internal: true, ..who() };
     cluster.request_as(internal, 2, "fenced", status(1, "down"), true);
@@ -730,8 +731,8 @@ fn one_of_two_acknowledges_only_once_the_other_is_down_and_then_wins_over_it() {
     assert!(cluster.has(1, "right") && cluster.has(1, "later") && !cluster.has(1, "left"));
 }
 
-/// It boots after its fence and meets the other one, which is as good as any other contact: it has
-/// quorum from then on. But they part before that has got into the CIB.
+/// The fenced node reboots and contacts the other, which makes it quorate like any other contact. They split
+/// again before the CIB records this.
 #[test]
 fn one_that_was_met_again_since_its_fence_counts_as_up() {
     let (mut cluster, mut rng) = split_of_two();
@@ -750,7 +751,7 @@ fn one_that_was_met_again_since_its_fence_counts_as_up() {
     cluster.request(2, "right", create_op("right"), false);
     cluster.deliver_all();
     assert!(!cluster.acknowledged.contains(&"right".to_owned()), "{:?}", cluster.acknowledged);
-    // That is news again, though the CIB has said so all the time.
+    // This counts as a new event, although the CIB recorded the node as down throughout.
     down(&mut cluster);
     assert!(cluster.acknowledged.contains(&"right".to_owned()), "{:?}", cluster.acknowledged);
 }
@@ -783,7 +784,7 @@ fn one_of_two_acknowledges_at_once_without_fencing_and_after_the_other_has_left(
 
 #[test]
 fn disks_count_by_their_nodes_votes() {
-    // Of the seven votes, node 1 has three; or nodes that keep no CIB have two.
+    // Of the seven votes, either node 1 has three, or nodes without a CIB have two.
     for votes in [3, 1] {
         let (mut cluster, mut rng) = (Cluster::new(5), Rng::new(1));
         cluster.votes.insert(NodeId(1), votes);

@@ -1,5 +1,5 @@
-//! One replica among three members whose messages the test makes up: what it says when they, or its disk,
-//! say nothing, or nothing that can be read.
+//! One replica in a three-member view with scripted messages. Tests its reaction to silent members,
+//! unreadable messages and a hung disk.
 
 use cib_store::{Effect, Input, Message, Setup, Store, Version};
 use membership_base::{Instant, NodeId, View};
@@ -106,7 +106,7 @@ fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
     };
     let effects = [1, 2, 3].map(|node| hear(&mut store, node, own.clone())).concat();
     assert!(effects.iter().any(|e| matches!(e, Effect::Persist { .. })), "{effects:?}");
-    // Their disks may have begun to hang just after that.
+    // The other members' disks may have hung right after these writes.
     for (node, epoch) in [(2, 0), (3, 0), (2, 1), (3, 1)] {
         hear(&mut store, node, wrote(epoch));
     }
@@ -114,7 +114,7 @@ fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
     let [Effect::Warning(text)] = &effects[..] else { panic!("{effects:?}") };
     assert!(text.contains("has not completed a write"), "{text}");
     assert!(wait(&mut store).is_empty());
-    // One of three is not enough to go on.
+    // One working disk of three is not enough to continue.
     hear(&mut store, 2, wrote(2));
     assert!(wait(&mut store).is_empty());
     [2, 3].into_iter().for_each(|node| drop(hear(&mut store, node, wrote(3))));

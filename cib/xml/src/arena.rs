@@ -1,11 +1,10 @@
-//! What the arena of a document consists of.
+//! The records of a document's arena.
 
 use std::ops::Range;
 
-/// No node.
+/// The null node index.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// What a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An element with attributes and children.
@@ -43,7 +42,7 @@ pub(crate) struct NodeData {
     pub(crate) child_count: u32,
     pub(crate) prev: u32,
     pub(crate) next: u32,
-    /// An element's attributes are side by side in the arena's.
+    /// An element's attributes are contiguous in the attribute arena.
     pub(crate) first_attr: u32,
     pub(crate) attr_count: u32,
     /// Byte offset in the source, `NONE` for nodes that were not parsed.
@@ -51,7 +50,7 @@ pub(crate) struct NodeData {
 }
 
 impl NodeData {
-    /// Where its attributes are.
+    /// The node's range in the attribute arena.
     pub(crate) fn attrs(&self) -> Range<u32> {
         self.first_attr..self.first_attr + self.attr_count
     }

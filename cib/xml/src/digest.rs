@@ -1,8 +1,7 @@
-//! Digests of XML that are compatible with Pacemaker's: MD5 of a fixed serialisation.
+//! Pacemaker-compatible XML digests: MD5 of a fixed serialization.
 //!
-//! It is compact, without character data, and in version 2 without the attributes about the last
-//! writer of the CIB. The digests are not a security feature: they only tell whether two copies are
-//! the same.
+//! The serialization is compact and omits character data; version 2 also omits the attributes about the CIB's
+//! last writer. The digests only detect whether two copies differ and are not a security feature.
 
 use md5::{Digest, Md5};
 

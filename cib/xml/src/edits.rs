@@ -1,8 +1,8 @@
-//! What a transaction changed, by position.
+//! Positional descriptions of a transaction's changes.
 //!
-//! Patchsets ([`crate::patch`]) name elements by name and id, as other programs do, and not every
-//! element has an id of its own. An [`Edit`] names its element by position, so the result is always
-//! exactly the document that the transaction left.
+//! Patchsets ([`crate::patch`]) address elements by name and id, as other programs do, but not every element
+//! has a unique id. An [`Edit`] addresses its element by position, so replaying it reproduces the document
+//! exactly.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::{Deserialize, Serialize};
@@ -16,13 +16,12 @@ use crate::write::Style;
 /// The changes of one element.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
-    /// The element: the position of its ancestors and its own, each among all children of the
-    /// element above. Empty for the root.
+    /// The element's path from the root, as child indices. Empty for the root.
     pub at: Vec<u32>,
-    /// All its attributes, if any has changed.
+    /// All of the element's attributes, if any changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attributes: Option<Vec<(String, String)>>,
-    /// The children that have changed places, appeared or disappeared.
+    /// The children that were moved, added or removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub children: Option<Splice>,
 }
@@ -34,19 +33,19 @@ pub struct Splice {
     pub from: u32,
     /// How many are removed.
     pub removed: u32,
-    /// What takes their place, as XML.
+    /// The replacement, as XML.
     pub added: String,
 }
 
-/// An edit does not fit the document.
+/// An edit does not apply to the document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the document has no place {0:?}, or what is to be added there is not XML")]
 pub struct Misfit(Vec<u32>);
 
-/// What was written to `doc` between [`Doc::begin`] and the [`Doc::commit`] that returned `journal`.
-/// Attributes of the root, and its children called `ignored`, are left out and do not count as
-/// positions. The cost depends on the change and on the number of siblings, not on the size of the
-/// document. `None` if character data is involved: two pieces of it may become one in a file.
+/// The edits made to `doc` between [`Doc::begin`] and the [`Doc::commit`] that returned `journal`. Root
+/// attributes and root children named `ignored` are omitted and do not count as positions. The cost depends
+/// on the change and the number of siblings, not on the document size. Returns `None` if character data is
+/// involved, because adjacent text nodes may merge in a file.
 pub fn edits(doc: &Doc, journal: &Journal, ignored: &str) -> Option<Vec<Edit>> {
     let before = journal.before();
     let mut walk = Walk {
@@ -68,11 +67,11 @@ pub fn edits(doc: &Doc, journal: &Journal, ignored: &str) -> Option<Vec<Edit>> {
 struct Walk<'a> {
     doc: &'a Doc,
     before: &'a Before,
-    /// The number of a name.
+    /// The interned index of the ignored name.
     ignored: u32,
-    /// Elements that have changed, or that contain something that has.
+    /// Elements that changed or have changed descendants.
     changed: FxHashSet<u32>,
-    /// The same by the element around them.
+    /// The same elements, grouped by parent.
     inside: FxHashMap<u32, Vec<u32>>,
     edits: Vec<Edit>,
 }
@@ -103,12 +102,12 @@ impl Walk<'_> {
         }
     }
 
-    /// The first child of `parent` that counts, or `NONE`; nothing if there is text before it.
+    /// The first counted child of `parent`, or `NONE`. Returns `None` if text precedes it.
     fn first(&self, parent: u32, state: State) -> Option<u32> {
         self.counted(self.node(parent, state).first_child, parent, state)
     }
 
-    /// As [`Walk::first`], of those behind the child `ix`.
+    /// Like [`Walk::first`], starting after the child `ix`.
     fn next(&self, ix: u32, parent: u32, state: State) -> Option<u32> {
         self.counted(self.node(ix, state).next, parent, state)
     }
@@ -128,7 +127,7 @@ impl Walk<'_> {
         Some(ix)
     }
 
-    /// All from the child `ix` on that count.
+    /// All counted children from `ix` on.
     fn rest(&self, mut ix: u32, parent: u32, state: State) -> Option<Vec<u32>> {
         let mut all = Vec::new();
         while ix != NONE {
@@ -138,7 +137,7 @@ impl Walk<'_> {
         Some(all)
     }
 
-    /// Whether a node has kept what cannot be edited.
+    /// Whether the properties of a node that edits cannot change are unchanged.
     fn stays(&self, ix: u32) -> bool {
         let (now, old) = (self.node(ix, State::Now), self.node(ix, State::Before));
         (now.name, now.text) == (old.name, old.text)
@@ -147,8 +146,8 @@ impl Walk<'_> {
     /// Describes the changes below `parent`, which is at the position `at`.
     fn visit(&mut self, parent: u32, at: &mut Vec<u32>) -> Option<()> {
         let changed = self.inside.get(&parent).map_or(&[][..], Vec::as_slice);
-        // What is before the first changed child and behind the last one need not be looked at, unless
-        // not all children count.
+        // Children before the first and after the last changed one can be skipped, provided that all children
+        // count.
         let first_stays = self.node(parent, State::Before).first_child
             == self.node(parent, State::Now).first_child;
         let of_root = parent == self.doc.root_id().0;
@@ -161,7 +160,7 @@ impl Walk<'_> {
             (0, self.first(parent, State::Before)?, self.first(parent, State::Now)?)
         };
         let mut left = changed.len();
-        // Children that stay although something in them has changed, with their positions.
+        // Children that remain but contain changes, with their positions.
         let mut kept = Vec::new();
         while old == new && new != NONE && self.stays(new) {
             if self.changed.contains(&new) {
@@ -214,10 +213,10 @@ pub fn attributes(doc: &Doc, id: NodeId) -> Vec<(String, String)> {
 }
 
 impl Doc {
-    /// Makes the changes that [`edits`] has described, in their order, with the same `ignored`.
+    /// Applies edits produced by [`edits`], in order, with the same `ignored`.
     ///
     /// # Errors
-    /// If one does not fit; then nothing has changed.
+    /// If an edit does not apply, in which case the document is unchanged.
     pub fn edit(&mut self, edits: &[Edit], ignored: &str) -> Result<(), Misfit> {
         self.begin();
         for edit in edits {
@@ -278,7 +277,7 @@ mod tests {
         all[(*random >> 33) as usize % all.len()]
     }
 
-    /// A random change of any kind; some do not change anything, or change a thing twice.
+    /// Makes a random change, which may be a no-op or modify the same node twice.
     fn change(doc: &mut Doc, random: &mut u64) {
         let root = doc.root_id();
         let id = pick(doc, random, |node| node.is_element() && node.id() != root);
@@ -294,7 +293,7 @@ mod tests {
                 doc.append_copy(to, copy.root());
             }
             6 => {
-                // To another place, not into itself.
+                // Move the node, but not into its own subtree.
                 doc.detach(id);
                 let to = pick(doc, random, |node| node.is_element());
                 let before = doc.node(to).all_children().next().map(|n| n.id());
@@ -304,7 +303,7 @@ mod tests {
         }
     }
 
-    /// What a file holds.
+    /// The document as it would be stored.
     fn stored(doc: &Doc) -> String {
         let mut doc = doc.clone();
         let status: Vec<NodeId> = doc.root().children_named("status").map(|s| s.id()).collect();

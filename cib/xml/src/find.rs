@@ -1,17 +1,17 @@
-//! Finds elements by their ids, without looking through the document.
+//! Indexed lookup of elements by id.
 
 use crate::tree::{Doc, Node, NodeId};
 
 impl Doc {
-    /// The elements with this id, or one that differs only in case or white space around it. They come
-    /// in no particular order, and detached ones are among them.
+    /// The elements with this id, ignoring case and surrounding white space. The result is unordered and
+    /// includes detached elements.
     pub fn elements_with_id<'a, 'b>(
         &'a self,
         id: &'b str,
     ) -> impl Iterator<Item = Node<'a>> + use<'a, 'b> {
         let all = (0..self.arena_len() as u32).map(|ix| self.node(NodeId(ix)));
         let index = self.ids.index(all.filter_map(|node| Some((node.id().0, node.attr("id")?))));
-        // What was undone since may have been the last nodes.
+        // A rollback may have truncated the arena.
         let existing = index.candidates(id).filter(|ix| (*ix as usize) < self.arena_len());
         let like = move |node: &Node<'_>| {
             node.attr("id").is_some_and(|own| own.trim().eq_ignore_ascii_case(id.trim()))
@@ -19,8 +19,8 @@ impl Doc {
         existing.map(|ix| self.node(NodeId(ix))).filter(like)
     }
 
-    /// What a path of names and ids selects, such as [`crate::path_of`] writes it. The outer `None` stands
-    /// for other XPath expressions, and for paths that may select several elements.
+    /// Resolves a path of names and ids as written by [`crate::path_of`]. The outer `None` means another kind
+    /// of XPath expression, or a path that may select several elements.
     pub fn element_at(&self, path: &str) -> Option<Option<NodeId>> {
         let mut at: Option<Node<'_>> = None;
         for (name, id) in steps(path)? {
@@ -41,7 +41,7 @@ impl Doc {
     }
 }
 
-/// The steps of a path, each with the id that it demands; `None` if it is another expression.
+/// Splits a path into steps of name and optional id; `None` for any other expression.
 fn steps(path: &str) -> Option<Vec<(&str, Option<&str>)>> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
     let mut steps = Vec::new();
@@ -66,7 +66,7 @@ fn steps(path: &str) -> Option<Vec<(&str, Option<&str>)>> {
     Some(steps)
 }
 
-/// The only one there is, if any; `None` for several.
+/// The single item, if any; the outer `None` means several.
 fn at_most_one<'a>(mut found: impl Iterator<Item = Node<'a>>) -> Option<Option<Node<'a>>> {
     let first = found.next();
     found.next().is_none().then_some(first)
@@ -104,7 +104,7 @@ impl<'a> Node<'a> {
 mod tests {
     use super::*;
 
-    /// What a search finds.
+    /// Reference result from a full search.
     fn searched(doc: &Doc, id: &str) -> Vec<NodeId> {
         let all = (0..doc.arena_len() as u32).map(|ix| doc.node(NodeId(ix)));
         let same = |own: &str| own.trim().eq_ignore_ascii_case(id.trim());
@@ -142,7 +142,7 @@ mod tests {
                     }
                     _ => doc.set_attr(node, "id", id),
                 }
-                // The index is to be made at any time.
+                // Build the index at a random point.
                 if next(4) > 0 {
                     continue;
                 }

@@ -1,7 +1,7 @@
 //! An index of the ids in a document.
 //!
-//! It holds all nodes that have ever been given an id since it was made, so nothing has to be taken
-//! out of it when something is removed or undone. Whoever finds a node in it checks what that is now.
+//! The index is append-only: it holds every node that has had an id since it was built, so removals and
+//! rollbacks need not update it. Callers must verify each candidate.
 
 use std::hash::Hasher;
 use std::sync::OnceLock;
@@ -10,11 +10,11 @@ use rustc_hash::{FxHashMap, FxHasher};
 
 use crate::arena::NONE;
 
-/// The growth below which an index is not made again, in entries.
+/// Minimum growth, in entries, before the index is rebuilt.
 const RENEW_MIN: usize = 4096;
 
-/// The index of a document: made when it is needed for the first time, and kept up to date from then
-/// on. A copy of the document makes its own, as few copies need one.
+/// A document's index, built on first use and maintained afterwards. Clones do not copy it, since few of them
+/// need one.
 #[derive(Debug, Default)]
 pub(crate) struct Ids(OnceLock<Box<Index>>);
 
@@ -25,7 +25,7 @@ impl Clone for Ids {
 }
 
 impl Ids {
-    /// The index, made of `all` nodes with their ids if there is none yet.
+    /// Returns the index, building it from `all` if necessary.
     pub(crate) fn index<'a>(&self, all: impl Iterator<Item = (u32, &'a str)>) -> &Index {
         self.0.get_or_init(|| {
             let mut index = Index::default();
@@ -54,7 +54,7 @@ pub(crate) struct Index {
     /// The last entry for each hash.
     last: FxHashMap<u64, u32>,
     entries: Vec<Entry>,
-    /// How many entries it had when it was made.
+    /// Number of entries when the index was built.
     made_of: usize,
 }
 
@@ -66,8 +66,7 @@ struct Entry {
 }
 
 impl Index {
-    /// The nodes that may have this id or one that differs in case or white space around it, each
-    /// once.
+    /// The distinct nodes that may have this id, ignoring case and surrounding white space.
     pub(crate) fn candidates(&self, id: &str) -> impl Iterator<Item = u32> + use<'_> {
         self.with_hash(hash(id))
     }

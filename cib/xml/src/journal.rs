@@ -1,4 +1,4 @@
-//! What a transaction has overwritten.
+//! The undo log of a transaction.
 
 use crate::arena::{AttrData, NodeData};
 

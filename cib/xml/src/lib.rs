@@ -1,11 +1,10 @@
-//! The CIB's tree: arena, reader, writer, XPath, patchsets, digests.
+//! The CIB's XML tree: arena, parser, writer, XPath, patchsets and digests.
 //!
-//! A [`Doc`] holds one XML document in three flat vectors (nodes, attributes, text), so that a CIB
-//! is parsed without an allocation per element and a snapshot is a memory copy. Elements are named
-//! by [`NodeId`], or walked with the borrowing cursor [`Node`]. Attributes keep the order in which
-//! they were made, because outputs of this field are compared as text. Changes can be made in a
-//! transaction ([`Doc::begin`]) that is undone at the cost of what it changed. Elements are found by id
-//! without a search ([`Doc::elements_with_id`]).
+//! A [`Doc`] holds one XML document in three flat vectors (nodes, attributes, text), so parsing needs no
+//! allocation per element and a snapshot is a memory copy. Elements are identified by [`NodeId`] or traversed
+//! with the borrowing cursor [`Node`]. Attributes keep their insertion order, because cluster tools compare
+//! output as text. Changes can be made in a transaction ([`Doc::begin`]), whose rollback cost is proportional
+//! to the change. Lookup by id uses an index ([`Doc::elements_with_id`]).
 
 #![forbid(unsafe_code)]
 

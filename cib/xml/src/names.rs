@@ -1,7 +1,7 @@
-//! The names of a document's elements and attributes.
+//! Interned element and attribute names.
 //!
-//! They share one string. Each change of the CIB makes, copies and frees several small documents, and with
-//! an allocation for each name, that would be most of what it costs.
+//! All names share one string. Each CIB change creates, copies and frees several small documents, so an
+//! allocation per name would dominate its cost.
 
 use std::hash::Hasher;
 use std::ops::Index;
@@ -10,17 +10,17 @@ use rustc_hash::FxHasher;
 
 use crate::arena::{NONE, Span};
 
-/// The room that is made for the first name: enough for those of a patchset.
+/// Initial capacity; enough for the names in a patchset.
 const NAMES_MIN: usize = 32;
 const TEXT_MIN: usize = 512;
 
-/// Names, each once, numbered in the order of their arrival.
+/// Unique names, indexed in insertion order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
     text: String,
     spans: Vec<Span>,
-    /// A hash table of their numbers, with `NONE` in free places. Its length is a power of two, and it is
-    /// at most half full.
+    /// Hash table of name indices, with `NONE` in empty slots. Its length is a power of two, and it is at
+    /// most half full.
     table: Box<[u32]>,
 }
 
@@ -38,14 +38,14 @@ impl Names {
         self.spans.get(number as usize).map(|span| &self.text[span.range()])
     }
 
-    /// Whether `name` has this number.
+    /// Whether `name` has this index.
     #[inline]
     pub(crate) fn is(&self, number: u32, name: &str) -> bool {
         let span = self.spans[number as usize];
         span.len as usize == name.len() && &self.text.as_bytes()[span.range()] == name.as_bytes()
     }
 
-    /// The number of `name`, if it has one.
+    /// The index of `name`, if it is interned.
     pub(crate) fn find(&self, name: &str) -> Option<u32> {
         if self.table.is_empty() {
             return None;
@@ -53,7 +53,7 @@ impl Names {
         Some(self.table[self.place(name)]).filter(|number| *number != NONE)
     }
 
-    /// The number of `name`, which is added if it is new.
+    /// The index of `name`, interning it if necessary.
     pub(crate) fn intern(&mut self, name: &str) -> u32 {
         if 2 * self.len() == self.table.len() {
             self.text.reserve(TEXT_MIN);
@@ -78,7 +78,7 @@ impl Names {
         }
     }
 
-    /// Where the table has `name`, or where it belongs.
+    /// The slot that holds `name`, or where it would be inserted.
     fn place(&self, name: &str) -> usize {
         let mut hasher = FxHasher::default();
         hasher.write(name.as_bytes());

@@ -72,8 +72,8 @@ pub fn touches(patch: &Doc, path: &str) -> bool {
     })
 }
 
-/// The elements that a patchset changes: what happens to each (`create`, `modify`, `move` or `delete`), and
-/// its path. What every change of a CIB notes in the root is left out: the version and the author.
+/// The elements that a patchset changes, each with its operation (`create`, `modify`, `move` or `delete`) and
+/// path. Omits the version and author updates that every change makes to the root.
 pub fn elements(patch: &Doc) -> impl Iterator<Item = (&str, String)> {
     patch.root().children_named("change").filter_map(|change| {
         let (operation, mut path) = (change.attr("operation")?, change.attr("path")?.to_owned());

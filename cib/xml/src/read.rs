@@ -23,13 +23,11 @@ pub struct Position {
     pub column: usize,
 }
 
-/// Why a text was refused.
+/// An XML parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {}, column {}: {reason}", position.line, position.column)]
 pub struct ParseError {
-    /// Where the problem is.
     pub position: Position,
-    /// What is wrong.
     pub reason: String,
 }
 
@@ -81,7 +79,7 @@ fn parse_into(doc: &mut Doc, source: &str) -> Result<(), Failure> {
         return Err((0, format!("the document is over {BYTES_MAX} bytes")));
     }
     find_lines(&mut doc.lines, source)?;
-    // About what histories need, which is most of a CIB; memory that is not used costs nothing.
+    // Sized for history, which is most of a CIB. Untouched capacity costs nothing.
     doc.attrs.reserve(source.len() / 24);
     doc.nodes.reserve(source.len() / 128);
     doc.text.reserve(source.len() / 3);
@@ -95,7 +93,7 @@ fn parse_into(doc: &mut Doc, source: &str) -> Result<(), Failure> {
             reader.read_event().map_err(|e| (reader.error_position() as usize, e.to_string()))?;
         let fail = |reason: String| (offset, reason);
         match event {
-            // Nearly all text is between elements, and blank: what follows says whether it counts.
+            // Nearly all text is white space between elements; the next event decides whether it is kept.
             Event::Text(t) if text.is_empty() && t.trim_ascii().is_empty() => blank = Some(t),
             Event::Text(t) => text.push_str(&t.xml10_content()),
             Event::CData(t) => {
@@ -151,7 +149,7 @@ fn parse_into(doc: &mut Doc, source: &str) -> Result<(), Failure> {
     check_names(doc)
 }
 
-/// Whether all names are such as others can read.
+/// Checks that all names are valid for other XML parsers.
 fn check_names(doc: &Doc) -> Result<(), Failure> {
     let Some(wrong) = doc.names().find(|name| !is_name(name)) else { return Ok(()) };
     let has = |node: &Node<'_>| node.name() == wrong || node.attr(wrong).is_some();
@@ -159,19 +157,19 @@ fn check_names(doc: &Doc) -> Result<(), Failure> {
     Err((offset.unwrap_or(0) as usize, format!("{wrong:?} is not a valid name")))
 }
 
-/// Whether it is a name by XML 1.0, 2.3; of characters beyond ASCII any.
+/// Whether this is a name per XML 1.0, 2.3. All non-ASCII characters are accepted.
 fn is_name(name: &str) -> bool {
     let start = |c: char| c.is_ascii_alphabetic() || matches!(c, '_' | ':') || !c.is_ascii();
     let further = |c: char| start(c) || c.is_ascii_digit() || matches!(c, '-' | '.');
     name.starts_with(start) && name.chars().all(further)
 }
 
-/// Notes where lines start, and looks for what XML does not permit.
+/// Records line starts and checks for characters that XML forbids.
 fn find_lines(lines: &mut Vec<u32>, source: &str) -> Result<(), Failure> {
     let bytes = source.as_bytes();
     lines.push(0);
     lines.extend(memchr::memchr_iter(b'\n', bytes).map(|at| at as u32 + 1));
-    // Looked for in all pieces to their ends, which takes a few instructions for a piece.
+    // Scan whole chunks without early exit, which takes only a few instructions per chunk.
     let suspect = |piece: &[u8]| piece.iter().fold(false, |any, byte| any | is_forbidden(*byte));
     if bytes.chunks(4096).any(suspect)
         && let Some(at) = bytes.iter().position(|byte| is_forbidden(*byte))

@@ -1,9 +1,9 @@
-//! Transactions on a [`Doc`]: undo, and the state before.
+//! Transactions on a [`Doc`]: rollback and access to the previous state.
 //!
-//! A transaction costs what it changes, not the size of the document: while one is open, every node
-//! and attribute is saved before it is written. Rolling back writes the saved ones back in reverse
-//! order and truncates the arenas to their former lengths. A committed journal is the difference
-//! between the two states, from which [`crate::patch`] makes a patchset without comparing documents.
+//! The cost is proportional to the change, not the document size. While a transaction is open, every node and
+//! attribute is saved before it is written. A rollback restores them in reverse order and truncates the
+//! arenas. A committed journal is the difference between the two states, from which [`crate::patch`] builds a
+//! patchset without comparing documents.
 
 use rustc_hash::FxHashMap;
 
@@ -34,16 +34,16 @@ impl Journal {
     }
 }
 
-/// Nodes and attributes as they were when a transaction began; those not in here are unchanged.
+/// Nodes and attributes as of the start of a transaction; absent ones are unchanged.
 #[derive(Default)]
 pub(crate) struct Before {
-    /// Nodes from here on did not exist.
+    /// Nodes from this index on are new.
     pub(crate) existed: usize,
     pub(crate) nodes: FxHashMap<u32, NodeData>,
     pub(crate) attrs: FxHashMap<u32, AttrData>,
     /// Keys of `nodes` in the order of the first write.
     pub(crate) touched: Vec<u32>,
-    /// A bit for each remainder of these keys: it tells faster than the table that a node is not in it.
+    /// A 64-bit filter over these keys, to rule out a node without a table lookup.
     remainders: u64,
 }
 
@@ -121,7 +121,7 @@ impl Doc {
         self.attrs.truncate(journal.attrs);
         self.text.truncate(journal.text);
         self.names.truncate(journal.names);
-        // An index that was made meanwhile lacks the ids that had been overwritten.
+        // An index built during the transaction lacks the overwritten ids.
         for saved in &journal.saved {
             if let Saved::Node(ix, _) = saved {
                 self.note_former_id(NodeId(*ix));

@@ -61,7 +61,6 @@ impl Doc {
         doc
     }
 
-    /// The root element.
     pub fn root_id(&self) -> NodeId {
         NodeId(0)
     }
@@ -87,7 +86,7 @@ impl Doc {
         self.names.iter()
     }
 
-    /// A node that is about to change: remembered by an open journal.
+    /// Mutable access to a node, saving it in the open journal first.
     fn node_mut(&mut self, ix: u32) -> &mut NodeData {
         if let Some(journal) = &mut self.journal {
             journal.save_node(ix, self.nodes[ix as usize]);
@@ -95,7 +94,7 @@ impl Doc {
         &mut self.nodes[ix as usize]
     }
 
-    /// Changes the number of an element's children. That alone does not make it one that has changed.
+    /// Updates an element's child count without marking the element as changed.
     fn set_child_count(&mut self, parent: u32, change: impl Fn(u32) -> u32) {
         let count = &mut self.nodes[parent as usize].child_count;
         if let Some(journal) = &mut self.journal {
@@ -104,7 +103,7 @@ impl Doc {
         *count = change(*count);
     }
 
-    /// An attribute that is about to change: remembered by an open journal.
+    /// Mutable access to an attribute, saving it in the open journal first.
     fn attr_mut(&mut self, ix: u32) -> &mut AttrData {
         if let Some(journal) = &mut self.journal {
             journal.save_attr(ix, self.attrs[ix as usize]);
@@ -113,7 +112,7 @@ impl Doc {
     }
 
     pub(crate) fn size(&self) -> Size {
-        // Nodes, attributes and text are all referred to by numbers of 32 bits.
+        // Nodes, attributes and text all use 32-bit indices.
         let [nodes, attrs, text] =
             [self.nodes.len(), self.attrs.len(), self.text.len()].map(|length| length as u32);
         Size { nodes, attrs, text }
@@ -205,21 +204,20 @@ impl Doc {
         }
     }
 
-    /// Notes the id that an element has again.
+    /// Re-indexes an element's restored id.
     pub(crate) fn note_former_id(&mut self, id: NodeId) {
         if let Some(at) = self.find_attr(id, "id") {
             self.note_id(id, "id", self.attrs[at as usize].value);
         }
     }
 
-    /// Gives the element `id`, which has no attributes, those from `first` on.
+    /// Assigns the attributes from `first` on to the element `id`, which has none.
     pub(crate) fn own_attrs(&mut self, id: NodeId, first: usize) {
         let count = self.attrs.len() - first;
         let node = self.node_mut(id.0);
         (node.first_attr, node.attr_count) = (first as u32, count as u32);
     }
 
-    /// The attributes of an element.
     #[inline]
     fn attrs_of(&self, id: NodeId) -> &[AttrData] {
         let Range { start, end } = self.nodes[id.index()].attrs();
@@ -263,7 +261,7 @@ impl Doc {
         self.node_mut(id.0).attr_count = 0;
     }
 
-    /// Gives the element `id` another name.
+    /// Renames the element `id`.
     pub fn rename(&mut self, id: NodeId, name: &str) {
         assert_eq!(self.nodes[id.index()].kind, Kind::Element, "only elements have names");
         let name = self.names.intern(name);
@@ -272,21 +270,21 @@ impl Doc {
         }
     }
 
-    /// Makes a new last child element of `parent`.
+    /// Appends a child element to `parent`.
     pub fn append_element(&mut self, parent: NodeId, name: &str) -> NodeId {
         let id = self.new_node(Kind::Element, name, "");
         self.attach(parent, id, None);
         id
     }
 
-    /// Makes a new last child of `parent` that is character data.
+    /// Appends a text node to `parent`.
     pub fn append_text(&mut self, parent: NodeId, text: &str) -> NodeId {
         let id = self.new_node(Kind::Text, "", text);
         self.attach(parent, id, None);
         id
     }
 
-    /// Makes a new last child of `parent` that is a comment.
+    /// Appends a comment to `parent`.
     pub fn append_comment(&mut self, parent: NodeId, text: &str) -> NodeId {
         let id = self.new_node(Kind::Comment, "", text);
         self.attach(parent, id, None);
@@ -399,7 +397,6 @@ impl<'a> Node<'a> {
         self.id
     }
 
-    /// The document it belongs to.
     pub fn doc(self) -> &'a Doc {
         self.doc
     }
@@ -409,7 +406,6 @@ impl<'a> Node<'a> {
         self.data().kind
     }
 
-    /// Whether this is an element.
     pub fn is_element(self) -> bool {
         self.kind() == Kind::Element
     }
@@ -433,30 +429,30 @@ impl<'a> Node<'a> {
         Some(self.doc.slice(self.doc.attrs[at as usize].value))
     }
 
-    /// As [`Node::attr`], for readers that know names by their place in [`Doc::names`].
+    /// Like [`Node::attr`], with the name given as an index into [`Doc::names`].
     #[inline]
     pub fn numbered_attr(self, name: u32) -> Option<&'a str> {
         let found = self.doc.attrs_of(self.id).iter().find(|attr| attr.name == name);
         found.map(|attr| self.doc.slice(attr.value))
     }
 
-    /// Attributes as (name, value), in the order in which they were made.
+    /// Attributes as (name, value), in insertion order.
     pub fn attrs(self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         self.numbered_attrs().map(|attr| (attr.name(), attr.value()))
     }
 
-    /// As [`Node::attrs`], for readers that know names by their place in [`Doc::names`].
+    /// Like [`Node::attrs`], with names as indices into [`Doc::names`].
     pub fn numbered_attrs(self) -> impl Iterator<Item = Attr<'a>> + use<'a> {
         let doc = self.doc;
         doc.attrs_of(self.id).iter().map(move |data| Attr { doc, data })
     }
 
-    /// The number of its children of every kind.
+    /// The number of children of any kind.
     fn child_count(self) -> usize {
         self.data().child_count as usize
     }
 
-    /// Its index among all children of its parent, counted from the nearer end.
+    /// The node's index among its siblings, found by walking to the nearer end.
     pub(crate) fn child_index(self) -> usize {
         let (mut before, mut behind) = (self.prev_sibling(), self.next_sibling());
         let mut steps = 0;
@@ -470,7 +466,7 @@ impl<'a> Node<'a> {
         steps
     }
 
-    /// The child at this index among all children, looked for from the nearer end.
+    /// The child at this index, found by walking from the nearer end.
     pub(crate) fn child_at(self, index: usize) -> Option<Node<'a>> {
         let behind = self.child_count().checked_sub(index + 1)?;
         if index <= behind {
@@ -480,7 +476,7 @@ impl<'a> Node<'a> {
             .nth(behind)
     }
 
-    /// The element above, `None` for the root and detached nodes.
+    /// The parent element; `None` for the root and detached nodes.
     pub fn parent(self) -> Option<Node<'a>> {
         self.at(self.data().parent)
     }
@@ -507,7 +503,7 @@ impl<'a> Node<'a> {
 
     /// Child elements called `name`.
     pub fn children_named(self, name: &str) -> impl Iterator<Item = Node<'a>> + Clone + use<'a> {
-        // There may be thousands of others, and numbers are compared faster than names.
+        // Compare interned indices, which is faster than names when there are thousands of children.
         let name = self.doc.names.find(name);
         let first = name.and_then(|_| self.at(self.data().first_child));
         let children = Children { next: first, elements_only: true };
@@ -541,8 +537,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    /// Whether an element of another document is written in the same way, apart from space between
-    /// elements.
+    /// Whether an element of another document serializes identically, ignoring white space between elements.
     pub fn is_written_as(self, other: Node<'_>) -> bool {
         let alike = |(one, other): (Node<'_>, Node<'_>)| {
             one.kind() == other.kind()
@@ -584,17 +579,15 @@ pub struct Attr<'a> {
 }
 
 impl<'a> Attr<'a> {
-    /// The place of its name in [`Doc::names`].
+    /// The index of the name in [`Doc::names`].
     pub fn name_index(self) -> usize {
         self.data.name as usize
     }
 
-    /// Its name.
     pub fn name(self) -> &'a str {
         &self.doc.names[self.data.name]
     }
 
-    /// Its value.
     #[inline]
     pub fn value(self) -> &'a str {
         self.doc.slice(self.data.value)

@@ -27,7 +27,6 @@ pub enum XPathError {
     Syntax {
         /// Byte offset in the expression, from 1.
         at: usize,
-        /// What is wrong.
         reason: String,
     },
     /// The expression's value is a number, string or boolean where nodes are needed.
@@ -81,11 +80,8 @@ pub enum Found {
 pub enum Value {
     /// Nodes in document order.
     Nodes(Vec<Found>),
-    /// A boolean.
     Boolean(bool),
-    /// A number.
     Number(f64),
-    /// A string.
     Text(String),
 }
 

@@ -1,4 +1,4 @@
-//! From 1.3 to 2.0, which says in other words who may do what.
+//! Upgrade from 1.3 to 2.0, which changes the ACL syntax.
 
 use cib_xml::{Doc, Node, NodeId, quoted};
 
@@ -16,7 +16,7 @@ pub(super) fn transform(doc: &mut Doc) {
     roles.into_iter().for_each(|id| permissions(doc, id));
 }
 
-/// A user now has nothing but roles, so permissions of its own need a role of their own.
+/// Users now only have roles, so a user's direct permissions move to a new role.
 fn user(doc: &mut Doc, id: NodeId) {
     doc.rename(id, "acl_target");
     let references: Vec<NodeId> = doc.node(id).children_named("role_ref").map(Node::id).collect();

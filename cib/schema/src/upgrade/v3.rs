@@ -42,7 +42,7 @@ pub fn is_former_default(option: &str) -> bool {
     DEFAULTS.iter().any(|(name, ..)| *name == option)
 }
 
-/// Is told what is removed.
+/// Callback for removed items.
 type Tell<'a> = &'a mut dyn FnMut(Dropped);
 
 /// The steps that convert a configuration, in order.

@@ -1,7 +1,7 @@
 //! From 3.10 to 4.0.
 //!
-//! References by `id-ref` are first replaced by copies of their targets, so that the steps need not
-//! handle them. At the end unchanged copies become references again. Until then a mark tells
+//! `id-ref` references are first replaced by copies of their targets, so that the steps need not handle them.
+//! At the end, unchanged copies become references again. Until then a marker attribute distinguishes
 //! originals from copies.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +14,12 @@ use super::Dropped;
 const PREFIX: &str = "pcmk__3_10_upgrade-";
 /// The attribute that marks originals (1) and copies (0).
 const MARK: &str = "original";
-/// The maximum depth of copies within copies.
+/// Document size in nodes above which references are no longer expanded.
 const NODES_MAX: usize = 1_000_000;
 const SETS: [&str; 4] =
     ["cluster_property_set", "instance_attributes", "meta_attributes", "utilization"];
 
-/// Is told what is removed.
+/// Callback for removed items.
 type Tell<'a> = &'a mut dyn FnMut(Dropped);
 
 /// Converts a configuration.
@@ -69,7 +69,7 @@ fn duplicate(doc: &mut Doc, source: NodeId) -> NodeId {
     doc.copy_detached(part.root())
 }
 
-/// The same, marked as a copy.
+/// Like `duplicate`, but marked as a copy.
 fn copy(doc: &mut Doc, source: NodeId) -> NodeId {
     let id = duplicate(doc, source);
     mark(doc, id, "0");
@@ -251,7 +251,7 @@ fn constraints(doc: &Doc) -> Option<NodeId> {
     configuration.child("constraints").map(Node::id)
 }
 
-/// Ping nodes become members on which nothing may run.
+/// Converts ping nodes to members on which no resource may run.
 fn ping_nodes(doc: &mut Doc) {
     for id in named(doc, "node") {
         if doc.node(id).attr("type") != Some("ping") {
@@ -273,7 +273,7 @@ fn ping_nodes(doc: &mut Doc) {
     }
 }
 
-/// `master` is a promotable clone, `masters` is how many instances may be promoted.
+/// Converts `master` to a promotable clone; `masters` is the number of promoted instances.
 fn promotable(doc: &mut Doc) {
     for id in named(doc, "master") {
         doc.rename(id, "clone");
@@ -294,7 +294,7 @@ fn promotable(doc: &mut Doc) {
     }
 }
 
-/// Splits location constraints with several rules: now each has one.
+/// Splits location constraints with several rules into one constraint per rule.
 fn split_locations(doc: &mut Doc) {
     let mut replaced: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for id in named(doc, "rsc_location") {
@@ -397,8 +397,8 @@ fn lifetimes(doc: &mut Doc, tell: Tell<'_>) {
     }
 }
 
-/// Rules of colocations and orders that something else refers to move to a constraint that applies
-/// to nothing.
+/// Moves colocation and order rules that are referenced elsewhere to a placeholder constraint that matches no
+/// resource.
 fn keep_rules(doc: &mut Doc) {
     let Some(holder) = constraints(doc) else { return };
     let in_dropped = |node: Node<'_>| {
@@ -532,7 +532,7 @@ fn unsupported(doc: &mut Doc, tell: Tell<'_>) {
     drop.into_iter().for_each(|id| doc.detach(id));
 }
 
-/// What is removed and why; `None` for elements that are removed with another one.
+/// Describes a removed element and the reason; `None` if it is removed along with another.
 fn why_dropped(node: Node<'_>) -> Option<String> {
     let id = node.attr("id").unwrap_or_default();
     let no_longer = |what: &str| format!("because {what} are no longer supported");

@@ -1,23 +1,22 @@
-//! What a user may see in answers that do not come from the CIB alone.
+//! ACL filtering for responses that do not come from the CIB alone.
 //!
-//! Names, attributes and devices are also kept outside of the CIB. A user to whom access rules
-//! apply sees them only if the user may read them in the CIB.
+//! Names, attributes and devices are also stored outside the CIB. A user subject to ACLs sees them only if
+//! they are readable in the CIB.
 
 use cib_xml::{Doc, Node};
 
 use super::readable_copy;
 use crate::operation::Who;
 
-/// What a user may see.
+/// The data visible to a user.
 pub enum AclView {
-    /// Everything.
     All,
-    /// What this copy of the CIB contains; `None` for nothing.
+    /// The contents of this filtered CIB; `None` if nothing is visible.
     Part(Option<Doc>),
 }
 
 impl AclView {
-    /// What `who` may see, according to the rules in `cib`.
+    /// Builds the view for `who` from the rules in `cib`.
     pub fn of(cib: &Doc, who: &Who) -> AclView {
         match readable_copy(cib, who) {
             Ok(None) => AclView::All,
@@ -33,7 +32,7 @@ impl AclView {
         }
     }
 
-    /// Whether the user may know about the node of this name.
+    /// Whether the node with this name is visible.
     pub fn sees_node(&self, name: &str) -> bool {
         let is_it = |n: Node<'_>| {
             matches!(n.name(), "node" | "node_state") && n.attr("uname") == Some(name)
@@ -41,8 +40,8 @@ impl AclView {
         self.finds(|root| root.descendants().any(is_it))
     }
 
-    /// Whether the user may know about the resource with this id. (If something inside an element
-    /// is readable, the element is kept with its id alone.)
+    /// Whether the resource with this id is visible. An element with readable descendants is kept with only
+    /// its id.
     pub fn sees_resource(&self, id: &str) -> bool {
         let is_it = |n: Node<'_>| {
             let told = n.attr("class").is_some() || n.attr("template").is_some();
@@ -51,8 +50,7 @@ impl AclView {
         self.finds(|root| root.descendants().any(is_it))
     }
 
-    /// Whether the user may know about a transient attribute of a node. Private attributes are not
-    /// in the CIB at all.
+    /// Whether a node's transient attribute is visible. Private attributes are never in the CIB.
     pub fn sees_attribute(&self, node: &str, name: &str) -> bool {
         let of_node = |state: Node<'_>| {
             state.attr("uname") == Some(node)

@@ -1,4 +1,4 @@
-//! The consequences of a change: versions, the record of its author, and validation.
+//! Post-processing of a change: version updates, author metadata and validation.
 
 use cib_model::{Time, ctime_text};
 use cib_xml::Doc;
@@ -42,8 +42,7 @@ pub(super) fn conclude(
     } else {
         Version { num_updates: given.num_updates + 1, ..given }.write_changed(doc, given);
     }
-    // The status is not validated, and outside of the configuration the cluster's own parts write
-    // only the DC and the quorum.
+    // The status is not validated, and outside the configuration, internal writes only set the DC and quorum.
     let status_only = op.is_status_only() || (cx.who.internal && !config_changed);
     if cx.validate && !status_only {
         let changed = if cx.valid { patch::pending_additions(doc) } else { None };
@@ -111,8 +110,7 @@ fn note_origin(doc: &mut Doc, cx: &Context<'_>) -> Run<()> {
     Ok(())
 }
 
-/// Whether a port for tools on other hosts is changed. That is a setting like those in the configuration,
-/// and has to be kept like them.
+/// Whether a remote access port changed. Such a setting must be persisted like configuration.
 fn changes_port(doc: &Doc, before: Option<&Doc>) -> bool {
     const PORTS: [&str; 2] = ["remote-tls-port", "remote-clear-port"];
     let root = doc.root();

@@ -1,8 +1,7 @@
-//! Which elements a user's change may visit, and how much work it may cause.
+//! Limits on the elements a user's change may visit and the work it may cause.
 //!
-//! Every member of the cluster carries out every change, so all users except root and the cluster's
-//! own have a budget for each request. It is counted in elements visited instead of time, so that
-//! all members come to the same result.
+//! Every member executes every change, so all users except root and the cluster user have a per-request
+//! budget. It counts visited elements instead of time, so the result is deterministic across members.
 
 use cib_xml::{Budget, Doc, Node, NodeId, XPath, XPathError};
 
@@ -74,11 +73,11 @@ impl Limits {
         nodes: impl Iterator<Item = Node<'a>>,
         fits: impl Fn(Node<'a>) -> bool,
     ) -> Run<Option<Node<'a>>> {
-        // All members have to charge a budget the same, whatever their release: by searching.
+        // Always search when there is a budget, so that members of all releases charge the same amount.
         if let (Some(id), None) = (id, &self.budget) {
             let all = top.doc().elements_with_id(id);
             let mut found = all.filter(|node| node.is_within(top) && fits(*node));
-            // Which of several comes first is a matter of the search.
+            // With several matches, the search order decides which comes first.
             if let (one, None) = (found.next(), found.next()) {
                 return Ok(one);
             }
@@ -88,7 +87,7 @@ impl Limits {
 
     /// The elements that an expression selects within what the user may read.
     pub(super) fn elements(&self, doc: &Doc, xpath: &str) -> Run<Vec<NodeId>> {
-        // As in `find_with_id`, only those without a budget are spared the search.
+        // As in `find_with_id`, only requests without a budget skip the search.
         if self.guard.is_none()
             && self.budget.is_none()
             && let Some(found) = doc.element_at(xpath)
@@ -161,7 +160,7 @@ mod tests {
         }
     }
 
-    /// Those of root are found by their ids, those of others by a search.
+    /// Root's requests use the id index; other users' requests use a search.
     #[test]
     fn the_elements_found_do_not_depend_on_the_budget() {
         const CIB: &str = "<cib validate-with='none' epoch='1'><configuration><resources><group \

@@ -1,5 +1,5 @@
-//! How members agree on a CIB when a view begins: each reports what it has, the same rule selects
-//! one everywhere, and all take that over.
+//! CIB agreement at the start of a view: each member reports its state, all choose the winner by the same
+//! rule, and all adopt it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use super::{Effect, Message, Phase, Store, lineage};
 use crate::message::{Done, Lineage, State};
 use crate::version::{Term, Version};
 
-/// The most that is kept of a CIB that comes in parts, in bytes: [`Doc::parse`] refuses a longer one, which
-/// is said once it is complete.
+/// Maximum bytes buffered for a CIB received in parts. [`Doc::parse`] rejects a longer one, which is reported
+/// after the last part.
 const HEARD_MAX: usize = 1 << 30;
 
 impl Store {
@@ -85,8 +85,8 @@ impl Store {
         self.send_part();
     }
 
-    /// Sends the next part of the winner's CIB. It waits until the one before has been delivered, so that
-    /// a long CIB does not fill the queues to the ring.
+    /// Sends the next part of the winner's CIB once the previous one is delivered, so that a large CIB does
+    /// not fill the ring's queues.
     fn send_part(&mut self) {
         let Phase::Adopting { unsent, .. } = &mut self.phase else { return };
         let Some((mut xml, version)) = unsent.take() else { return };
@@ -127,8 +127,8 @@ impl Store {
         if sender != winner || view != self.view.id {
             return;
         }
-        // The winner took it from its own memory, so only a faulty peer, or one with another
-        // release, sends something unreadable.
+        // The winner serialized this from memory, so only a faulty peer or another release can send
+        // unreadable data.
         let mut doc = match Doc::parse(&(std::mem::take(heard) + xml)) {
             Ok(doc) => doc,
             Err(error) => {
@@ -136,7 +136,7 @@ impl Store {
                 return self.emit(Effect::Broadcast(Message::Unreadable { view, reason }));
             }
         };
-        // The CIB of the highest term has every acknowledged change; losing one is worse than ending.
+        // The CIB with the highest term has every acknowledged change; crashing is better than losing one.
         assert!(self.term <= self.view_term, "a CIB of an earlier term would replace this one");
         version.write(&mut doc);
         if lost {
@@ -163,9 +163,9 @@ impl Store {
         self.synced();
     }
 
-    /// A member cannot read the winner's CIB. No other may be used instead: the winner's contains
-    /// everything that was acknowledged. If nobody can read it, resources continue as they are, and
-    /// the log explains why nothing else happens.
+    /// Handles a member that cannot read the winner's CIB. There is no fallback, because only the winner's
+    /// has all acknowledged writes. If no member can read it, resources are left as they are and the reason
+    /// is logged.
     pub(super) fn on_unreadable(&mut self, sender: NodeId, reason: String) {
         let members = self.view.members.len();
         let Phase::Adopting { winner, unreadable, .. } = &mut self.phase else { return };
@@ -179,12 +179,12 @@ impl Store {
                         or with another cib.xml";
             self.emit(Effect::Warning(text.to_owned()));
         }
-        // Other members may have taken it over already.
+        // Other members may have adopted it already.
         let others: Vec<NodeId> = self.durable.keys().copied().collect();
         others.into_iter().for_each(|node| self.on_read_by(node));
     }
 
-    /// Another member has taken the CIB over. If this node cannot read it, it cannot go on together
+    /// Handles another member adopting the CIB. If this node cannot read it, it cannot stay in the cluster
     /// with members that can.
     pub(super) fn on_read_by(&mut self, node: NodeId) {
         let Phase::Adopting { winner, unreadable, .. } = &self.phase else { return };
@@ -202,9 +202,8 @@ impl Store {
         }
     }
 
-    /// Some members have not reported their state. None of them can be left out: it may have what
-    /// was acknowledged, and as a member it would go on with a different CIB. They are asked again,
-    /// and named in the log.
+    /// Logs the members that have not reported their state and asks them again. None can be skipped: it may
+    /// hold acknowledged writes, and would continue as a member with a different CIB.
     pub(super) fn ask_for_states(&mut self) {
         let Some((_, waited)) = self.states_due.filter(|(at, _)| *at <= self.now) else { return };
         let Phase::Comparing { states } = &self.phase else { return };
@@ -223,7 +222,7 @@ impl Store {
         self.tell_state();
     }
 
-    /// Hands out the local state if the winner has never had its configuration.
+    /// Emits the local state for backup if its configuration is not in the winner's history.
     pub(super) fn set_aside(&mut self, winner: NodeId, history: &[Lineage]) {
         let mine = lineage(&self.doc);
         if self.version == Version::default() || history.contains(&mine) {
@@ -237,7 +236,7 @@ impl Store {
         self.emit(Effect::SetAside { doc: self.doc.clone(), reason });
     }
 
-    /// The term of the view, derived from what all its members know.
+    /// Derives the view's term from the states of all members.
     pub(super) fn begin_term(&mut self) {
         (self.term, self.committed) = match self.view.quorate {
             true => {
@@ -250,8 +249,8 @@ impl Store {
     }
 }
 
-/// The version that the winner's state gets: nobody's version may go back, and no version may refer
-/// to two configurations.
+/// The winning state's new version. No member's version may decrease, and no version may refer to two
+/// configurations.
 fn merged_version(best: &State, states: &BTreeMap<NodeId, State>) -> Version {
     let highest = states.values().map(|s| s.version).max().unwrap_or(best.version);
     let same_number_other_config = states

@@ -1,4 +1,4 @@
-//! What each disk holds, and when that is enough to acknowledge a change.
+//! Tracks what is durable on each disk, and when a change can be acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::disk::{self, Change, Save};
 use crate::operation::{Operation, Target};
 use crate::version::{Standing, Term, Version};
 
-/// What the disk does not have yet.
+/// Changes not yet written to disk.
 #[derive(Debug, Default)]
 pub(super) struct Unsaved {
     /// The changes since the last write began; `None` if the whole CIB has to be written.
     pub(super) changes: Option<Vec<Change>>,
-    /// Their size in bytes.
+    /// Size of `changes` in bytes.
     size: usize,
     /// The number of changes of the configuration.
     count: u32,
@@ -31,23 +31,23 @@ impl Unsaved {
     }
 }
 
-/// A write that the disk has not completed.
+/// A disk write in progress.
 #[derive(Debug)]
 pub(super) struct Writing {
-    /// What it contains.
+    /// The term and version being written.
     what: (Term, Version),
-    /// When it began, and how many changes of the configuration it contains.
+    /// Start time, and the number of configuration changes in the write.
     began: Instant,
     changes: u32,
-    /// When it will have taken too long.
+    /// The write's deadline.
     pub(super) due: Instant,
-    /// Whether the log says that it takes long.
+    /// Whether the write has been logged as slow.
     is_late: bool,
-    /// The other members that have written something since the time was set.
+    /// Other members that have completed a write since the deadline was set.
     writers: BTreeSet<NodeId>,
 }
 
-/// By what `cib.xml` is behind.
+/// The journal contents not yet checkpointed to `cib.xml`.
 #[derive(Debug)]
 pub(super) struct Journal {
     /// When the first change was appended, and the last one.
@@ -67,10 +67,10 @@ impl Journal {
     }
 }
 
-/// How far a view has come with a generation of its own.
+/// A view's progress in starting its own generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Generation {
-    /// It has that of the state that has won.
+    /// The view uses the winning state's generation.
     Inherited,
     /// The reservation is being written.
     Reserved,
@@ -78,9 +78,9 @@ pub(super) enum Generation {
 }
 
 impl Store {
-    /// Begins a new generation as soon as all nodes that could have quorum without this partition
-    /// are known to be down, or if a majority may be a generation behind. All members do this at the
-    /// same point of the order, because they learn it from the CIB and from each other's messages.
+    /// Starts a new generation once all nodes that could be quorate without this partition are known to be
+    /// down, or if a majority may be a generation behind. All members do this at the same point in the total
+    /// order, because it depends only on the CIB and delivered messages.
     pub(super) fn settle(&mut self) {
         if !self.view.quorate || !self.is_synced() {
             return;
@@ -91,7 +91,7 @@ impl Store {
                 return self.begin_generation(last.saturating_add(1));
             }
             (self.generation, self.reserved) = (Generation::Reserved, last.saturating_add(1));
-            // So that the members write it, and their reports tell when they have.
+            // Raise the term so that the members persist it and their reports show when they have.
             self.term.view = self.term.view.saturating_add(1);
             self.persist();
         }
@@ -112,7 +112,7 @@ impl Store {
         self.persist();
     }
 
-    /// Whether a later generation has been reserved, and all members can know that.
+    /// Whether a later generation has been reserved and all members can know of it.
     pub(super) fn has_reservation(&self) -> bool {
         self.reserved > self.term.generation && self.view.version >= Message::RESERVED_SINCE
     }
@@ -129,19 +129,19 @@ impl Store {
         nodes.filter_map(|node| self.votes.get(node)).map(|votes| u64::from(*votes)).sum()
     }
 
-    /// Another partition may have quorum with the votes of those that keep no CIB, so these count.
+    /// Includes nodes that store no CIB, because their votes can make another partition quorate.
     fn majority(&self) -> u64 {
         self.votes_of(self.votes.keys()).max(self.expected_votes.into()) / 2 + 1
     }
 
-    /// With quorum, the votes of those whose disks must hold a change: a majority, or all members.
+    /// In a quorate view, the votes whose disks must hold a change: a majority, or all members.
     fn votes_needed(&self) -> u64 {
         self.majority().min(self.votes_of(self.view.members.iter()).max(1))
     }
 
-    /// Configured nodes with votes that are neither members nor known to be down. A node counts as
-    /// down once its fence was confirmed or it has left in an orderly way, until a member meets it
-    /// again: it may be lost again before its return is recorded in the CIB.
+    /// Configured voting nodes that are neither members nor known to be down. A node counts as down after a
+    /// confirmed fence or a clean shutdown, until a member sees it again; it may be lost again before the CIB
+    /// records its return.
     pub fn rivals(&self) -> Vec<NodeId> {
         let states = self.doc.root().child("status");
         let is_down = |node: NodeId| {
@@ -157,7 +157,7 @@ impl Store {
         missing.map(|(node, _)| *node).collect()
     }
 
-    /// Whether nodes that are not members may have quorum as well until they are fenced.
+    /// Whether non-members may also be quorate until they are fenced.
     pub fn is_contested(&self, now_seconds: i64) -> bool {
         !self.view.exclusive && self.is_fencing(now_seconds) && !self.rivals().is_empty()
     }
@@ -167,14 +167,14 @@ impl Store {
         self.met.retain(|node| !nodes.contains(node));
     }
 
-    /// Whether fencing is enabled at all. Without it, nothing is ever known about a lost node.
+    /// Whether fencing is enabled. Without it, a lost node's state is never known.
     pub(super) fn is_fencing(&self, now_seconds: i64) -> bool {
         let now = cib_model::Time::from_epoch(now_seconds);
         cib_model::cluster_options(self.doc.root(), now).flag("fencing-enabled")
     }
 
-    /// Notes a change that was made to the CIB, for the next write. Without `stored`, it can wait for
-    /// the next one that has it.
+    /// Queues a CIB change for the next disk write. Without `stored`, the change does not trigger a write
+    /// itself.
     pub(super) fn note_unsaved(&mut self, edits: Option<Vec<Edit>>, stored: bool) {
         self.unsaved.count += u32::from(stored);
         let standing = self.standing();
@@ -194,15 +194,14 @@ impl Store {
         }
     }
 
-    /// When something has to be written, although nothing changes.
+    /// When a write is due even without new changes.
     pub(super) fn save_due(&self) -> Option<Instant> {
         let cib_xml = self.journal.as_ref().filter(|_| self.persisting.is_none()).map(Journal::due);
         [self.write_after, cib_xml].into_iter().flatten().min()
     }
 
-    /// Has the configuration written if the disk holds another one, or one from another term, or if
-    /// `cib.xml` has been behind the journal for long enough. Changes that arrive during a write are
-    /// written together after it.
+    /// Requests a disk write if the disk has another configuration or term, or if a checkpoint to `cib.xml`
+    /// is due. Changes that arrive during a write are batched into the next one.
     pub(super) fn persist(&mut self) {
         self.write_after = None;
         if self.persisting.is_some() {
@@ -239,8 +238,8 @@ impl Store {
         self.emit(Effect::Persist { save, version });
     }
 
-    /// As [`Store::persist`]. During a stream of changes the write waits at least for the next timeout, which is
-    /// due: whatever else the driver has received comes along.
+    /// Like [`Store::persist`], but during a stream of changes it defers the write at least to an immediate
+    /// timeout, so that the driver's other pending inputs join the batch.
     pub(super) fn persist_soon(&mut self) {
         match self.rest_until.filter(|_| self.persisting.is_none()) {
             Some(until) => self.write_after = Some(until.max(self.now)),
@@ -248,7 +247,7 @@ impl Store {
         }
     }
 
-    /// The changes for the journal, the last of which tells the present standing.
+    /// The changes for the journal; the last one carries the current standing.
     fn with_standing(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         let standing = self.standing();
         if changes.last().is_none_or(|last| last.standing != standing) {
@@ -273,16 +272,16 @@ impl Store {
         self.persist();
     }
 
-    /// A member has written a change to its disk.
+    /// Records that a member has completed a disk write.
     pub(super) fn written_by(&mut self, member: NodeId) {
         if let Some(writing) = self.persisting.as_mut().filter(|_| member != self.local) {
             writing.writers.insert(member);
         }
     }
 
-    /// A disk may hang without ever reporting an error. Its node keeps no more changes then, so it must
-    /// not go on as if it did. But if too many disks hang, as with shared storage, nobody leaves: that would
-    /// cost the cluster its quorum.
+    /// Detects a disk that hangs without reporting an error. Its node no longer persists changes and must not
+    /// continue as if it did. If too many disks hang, as with shared storage, no node leaves, because the
+    /// cluster would lose quorum.
     pub(super) fn check_write(&mut self) {
         let now = self.now;
         let Some(writing) = self.persisting.as_mut().filter(|writing| writing.due <= now) else {
@@ -290,10 +289,10 @@ impl Store {
         };
         writing.due = now + WRITE_MAX;
         let writers = std::mem::take(&mut writing.writers);
-        // After a pause of the whole host, the disk gets time as well.
+        // Extend the deadline once, in case the whole host was paused.
         let was_late = std::mem::replace(&mut writing.is_late, true);
         let seconds = WRITE_MAX.as_secs();
-        // The cluster has to keep quorum without this node. Of two nodes, one can have it.
+        // The cluster must keep quorum without this node. With two nodes, one is enough.
         let votes = |node: &NodeId| self.votes.get(node).map_or(0, |votes| u64::from(*votes));
         let (all, own) = (self.votes.keys().map(votes).sum::<u64>(), votes(&self.local));
         let needed = (all / 2 + 1).min(all - own).max(1);
@@ -313,11 +312,10 @@ impl Store {
         self.emit(Effect::Broadcast(Message::Persisted { term, version }));
     }
 
-    /// Answers the requests whose change is on enough disks: those of a majority by votes, or of
-    /// all members if a smaller partition has quorum by other rules and nobody else can have it as
-    /// well. Without quorum only forced changes are acknowledged, since the other side may go on
-    /// without them. Versions can only be compared within a term: the same version in another term
-    /// may refer to another state.
+    /// Acknowledges the requests that are durable on enough disks: a majority by votes, or all members of a
+    /// smaller partition that is the only quorate one by other rules. Without quorum only forced changes are
+    /// acknowledged, since the other partition may continue without them. Versions are only comparable within
+    /// a term; the same version in another term may be a different state.
     pub(super) fn acknowledge(&mut self) {
         if !self.is_synced() || self.generation == Generation::Reserved {
             return;
@@ -367,7 +365,7 @@ pub(super) fn told_down(op: &Operation) -> Vec<NodeId> {
             _ => Vec::new(),
         };
     };
-    // Most writes do not mention it.
+    // Fast path: most writes do not contain `expected`.
     if section != "status" || !xml.contains("expected") {
         return Vec::new();
     }

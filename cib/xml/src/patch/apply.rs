@@ -5,11 +5,11 @@ use crate::arena::Kind;
 use crate::digest;
 use crate::tree::{Doc, Node, NodeId};
 
-/// Applies `patch` to `doc`. With `check_version` the document's version has to be the patchset's
-/// source. If the patchset carries a digest, the result must have it.
+/// Applies `patch` to `doc`. With `check_version`, the document's version must match the patchset's source.
+/// If the patchset has a digest, the result must match it.
 ///
 /// # Errors
-/// If it does not fit. The document may then be half changed: use [`Doc::begin`] and
+/// If the patchset does not apply. The document may then be partly changed; use [`Doc::begin`] and
 /// [`Doc::rollback`], or work on a copy.
 pub fn apply(doc: &mut Doc, patch: &Doc, check_version: bool) -> Result<(), PatchError> {
     let root = patch.root();
@@ -142,12 +142,12 @@ fn late_change(doc: &mut Doc, change: &Late<'_>) -> Result<(), PatchError> {
     }
 }
 
-/// The element that a path of names and ids means, as patchsets write it.
+/// Resolves a patchset path of names and ids.
 pub fn find_path(doc: &Doc, path: &str) -> Option<NodeId> {
     find(doc, path, None)
 }
 
-/// The only element that a path can mean; `None` if there are others like it, or like one above it.
+/// Resolves a path unambiguously; `None` if any step matches several elements.
 pub(super) fn find_only<'a>(doc: &'a Doc, path: &str) -> Option<Node<'a>> {
     fn only<'a>(mut found: impl Iterator<Item = Node<'a>>) -> Option<Node<'a>> {
         found.next().filter(|_| found.next().is_none())
@@ -166,8 +166,8 @@ fn find(doc: &Doc, path: &str, place: Option<i64>) -> Option<NodeId> {
     follow(doc, path, step).map(Node::id)
 }
 
-/// Follows a path with `step`, which is given an element, the name and id of the next one, and
-/// whether that is the last.
+/// Follows a path using `step`, which receives the current element, the next name and id, and whether this is
+/// the last step.
 fn follow<'a>(
     doc: &'a Doc,
     path: &str,

@@ -15,24 +15,23 @@ pub struct Delta {
     pub config_changed: bool,
 }
 
-/// The patchset of what was written to `doc` between [`Doc::begin`] and the [`Doc::commit`] that
-/// returned `journal`; `None` if nothing changed. The cost depends on the
-/// change and not on the size of the document.
+/// The patchset for the changes to `doc` between [`Doc::begin`] and the [`Doc::commit`] that returned
+/// `journal`; `None` if nothing changed. The cost depends on the change, not on the document size.
 ///
-/// Moving a node among its siblings is not noticed: use [`super::make`] for that.
+/// Reordering siblings is not detected; use [`super::make`] for that.
 pub fn from_journal(doc: &Doc, journal: &Journal) -> Option<Delta> {
     let mut patch = Some(Doc::default());
     let config_changed = describe(doc, journal, &mut patch)?;
     Some(Delta { patch: patch?, config_changed })
 }
 
-/// What the open transaction of `doc` changed so far: `None` for nothing, else whether anything at
-/// or below `/cib/configuration` changed.
+/// `None` if the open transaction of `doc` has changed nothing so far; otherwise whether it changed anything
+/// at or below `/cib/configuration`.
 pub fn pending_change(doc: &Doc) -> Option<bool> {
     describe(doc, doc.journal.as_deref()?, &mut None)
 }
 
-/// What an open transaction has written so far, if it has only added elements and changed attributes.
+/// The changes of an open transaction that has only added elements and changed attributes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Additions<'a> {
     /// The elements whose attributes were written, with the names of the changed ones.
@@ -43,8 +42,7 @@ pub struct Additions<'a> {
     pub existed: usize,
 }
 
-/// What the open transaction of `doc` has written, or `None` if it has removed, moved or renamed
-/// anything.
+/// The changes of the open transaction of `doc`; `None` if it removed, moved or renamed anything.
 pub fn pending_additions(doc: &Doc) -> Option<Additions<'_>> {
     let before = doc.journal.as_deref()?.before();
     let mut attributes = Vec::new();
@@ -118,7 +116,7 @@ fn describe(doc: &Doc, journal: &Journal, patch: &mut Option<Doc>) -> Option<boo
         }
     }
     let moved = before.touched.iter().copied().filter(|ix| walk.moved(*ix));
-    // The last one described, and its position: there may be thousands side by side.
+    // Cache the previous node and its position, since there may be thousands of adjacent ones.
     let mut last = (NONE, 0);
     for ix in (before.existed as u32..doc.arena_len() as u32).chain(moved) {
         let parent = doc.nodes[ix as usize].parent;
@@ -165,7 +163,7 @@ impl Walk<'_> {
         false
     }
 
-    /// Whether `ix` has another parent than before, and is in use.
+    /// Whether `ix` is attached and has a new parent.
     fn moved(&self, ix: u32) -> bool {
         let now = self.doc.nodes[ix as usize].parent;
         (ix as usize) < self.before.existed
@@ -174,7 +172,7 @@ impl Walk<'_> {
             && self.attached(ix)
     }
 
-    /// The former path of `ix` if it was deleted itself rather than something above it.
+    /// The old path of `ix` if it was deleted directly, not as part of an ancestor.
     fn deleted(&self, ix: u32) -> Option<(String, Option<usize>)> {
         let old = self.before.node(self.doc, ix);
         let now = &self.doc.nodes[ix as usize];

@@ -42,8 +42,8 @@ pub fn make_reverse(before: &Doc, after: &Doc, patch: &Doc) -> Option<Doc> {
     back.unwrap_or_else(|| make(after, before, Positions::Count))
 }
 
-/// The inverse (`None` inside if it is empty) of a patchset whose paths each mean a single element,
-/// in the state where it exists. Then everything else is the same in both, and in the same order.
+/// Computes the inverse (inner `None` if empty) of a patchset whose paths are all unambiguous in the state
+/// where they exist. All other nodes are then identical and in the same order in both states.
 pub(super) fn back_by_paths(before: &Doc, after: &Doc, patch: &Doc) -> Option<Option<Doc>> {
     let (mut created, mut modified, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
     for change in patch.root().children_named("change") {
@@ -95,7 +95,7 @@ struct Mark {
     moved: bool,
     /// Changed attributes with their new value, `None` for removed ones.
     attrs: Vec<(String, Option<String>)>,
-    /// Something below is marked.
+    /// A descendant is marked.
     below: bool,
 }
 

@@ -126,7 +126,7 @@ fn new_siblings_are_described_with_their_positions() {
     changed.begin();
     for n in 3..20 {
         let new = changed.copy_detached(doc(&format!("<a id='{n}'/>")).root());
-        // Some side by side, and some in two places by turns.
+        // Insert some nodes adjacently, and alternate others between two positions.
         changed.attach(parent, new, Some(behind).filter(|_| n < 8 || n % 3 == 0));
     }
     let journal = changed.commit();
@@ -144,7 +144,7 @@ fn new_siblings_are_described_with_their_positions() {
     }
 }
 
-/// The journal's patchset applied to the old state gives the new one, and a rollback the old.
+/// Applying the journal's patchset to the old state gives the new one, and a rollback gives the old one.
 #[test]
 fn a_journal_is_a_patchset_and_an_undo() {
     let edits: [fn(&mut Doc); 6] = [
@@ -207,7 +207,7 @@ fn a_journal_is_a_patchset_and_an_undo() {
     }
 }
 
-/// What is found by paths leads back to the very same document, whatever was changed.
+/// A path-based inverse restores the exact document after any change.
 #[test]
 fn a_way_back_by_paths_leads_back() {
     const CIB: &str = "<cib epoch=\"1\"><a id=\"1\" n=\"0\"/><a id=\"2\"><b id=\"3\"/><b id=\"4\"/><!--x--></a>\
@@ -250,7 +250,7 @@ fn a_way_back_by_paths_leads_back() {
         let of_journal = from_journal(&changed, &journal).map(|delta| delta.patch);
         for patch in [of_journal, make(&before, &changed, Positions::Count)].into_iter().flatten() {
             let mut after = before.clone();
-            // Paths cannot describe everything that was done here.
+            // Paths cannot express all of these changes.
             if apply(&mut after, &patch, false).is_err() {
                 continue;
             }

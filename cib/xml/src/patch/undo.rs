@@ -1,19 +1,19 @@
-//! Takes changes back that others have followed.
+//! Reverts a change that was followed by other changes.
 
 use super::{PatchError, Positions, apply, elements, find_path, make};
 use crate::tree::Doc;
 
-/// A change cannot be taken back alone.
+/// The change cannot be reverted without affecting a later one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a later change modified the same elements: {0}")]
 pub struct Overlap(String);
 
-/// `now` without the changes of `patch`, but with all later ones. `reverse` is the patchset that led back at
-/// that time.
+/// `now` without the changes of `patch`, but with all later ones. `reverse` is the inverse patchset recorded
+/// at the time.
 ///
 /// # Errors
-/// If that would also take back part of a later change. This is detected by making the change again: the
-/// result has to equal `now`.
+/// If this would also revert part of a later change. That is detected by reapplying `patch`, which must
+/// reproduce `now`.
 pub fn undo(now: &Doc, patch: &Doc, reverse: &Doc) -> Result<Doc, Overlap> {
     let misfit = |error: PatchError| match error {
         PatchError::Failed(reason) => Overlap(reason),
@@ -33,7 +33,7 @@ pub fn undo(now: &Doc, patch: &Doc, reverse: &Doc) -> Result<Doc, Overlap> {
     if changed.is_empty() { Ok(before) } else { Err(Overlap(changed.join(", "))) }
 }
 
-/// An element that the patchset has created although there was one like it.
+/// An element that the patchset created although one with the same path existed.
 fn twin(doc: &Doc, patch: &Doc) -> Option<String> {
     patch.root().children_named("change").find_map(|change| {
         let path = change.attr("path").filter(|_| change.attr("operation") == Some("create"))?;

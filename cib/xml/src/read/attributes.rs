@@ -1,23 +1,23 @@
-//! The attributes of start tags: most of what there is to read in a CIB.
+//! Attribute parsing, which is most of the work in reading a CIB.
 
 use quick_xml::events::BytesStart;
 
 use crate::arena::{AttrData, NONE, Span};
 use crate::tree::{Doc, NodeId};
 
-/// What was seen of each name so far. Elements of a history have half of their values in common,
-/// and nearly always the same names in the same order.
+/// Per-name parsing hints. History elements share half of their values and nearly always have the same names
+/// in the same order.
 #[derive(Default)]
 pub(super) struct Attributes(Vec<Seen>);
 
-/// What was seen of a name.
+/// The most recent use of a name.
 #[derive(Clone, Copy)]
 struct Seen {
-    /// Its last value.
+    /// The last value.
     value: Span,
-    /// The last element that has it.
+    /// The last element with this attribute.
     owner: u32,
-    /// The name that came after it, or first in the last element of this name.
+    /// The attribute name that followed, or for an element name, its first attribute.
     next: u32,
 }
 
@@ -25,7 +25,7 @@ impl Attributes {
     /// Adds the attributes of a start tag to the element `id`, which has none.
     ///
     /// # Errors
-    /// What is wrong.
+    /// If the attributes are malformed.
     pub(super) fn read(
         &mut self,
         doc: &mut Doc,
@@ -46,11 +46,11 @@ impl Attributes {
         Ok(())
     }
 
-    /// Appends the attributes in `tag` to those of the document if they are written plainly: each
-    /// name once and followed by `=` and a quote, values without references and line ends. Says
-    /// whether they are; all others, and all errors, are left to the library.
+    /// Fast path: appends the attributes in `tag` if each name is unique and followed by `=` and a quote, and
+    /// no value has references or line breaks. Returns whether it succeeded; all other tags and all errors
+    /// are left to the library.
     fn read_plain(&mut self, doc: &mut Doc, id: NodeId, tag: &str) -> bool {
-        // Hardly any tag has one. All of it is looked at at once: that takes less than each value.
+        // Special bytes are rare, and scanning the whole tag once is faster than scanning each value.
         let special = |byte: u8| byte == b'&' || byte < b' ';
         let any_special = tag.bytes().fold(false, |any, byte| any | special(byte));
         let mut rest = tag.trim_ascii_start();
@@ -82,13 +82,13 @@ impl Attributes {
         true
     }
 
-    /// Makes room for all names that there are.
+    /// Grows the table to cover all of the document's names.
     fn know(&mut self, doc: &Doc) {
         self.0.resize(doc.names.len(), Seen { value: Span::default(), owner: NONE, next: NONE });
     }
 
-    /// The number of the name that `rest` starts with, which comes after the one of number `last`,
-    /// and what follows its `=`.
+    /// Parses the name at the start of `rest`, which follows the name with index `last`. Returns its index
+    /// and the text after `=`.
     fn name<'t>(&mut self, doc: &mut Doc, last: u32, rest: &'t str) -> Option<(u32, &'t str)> {
         let guess = self.0[last as usize].next;
         let guessed = doc.names.get(guess).and_then(|name| rest.strip_prefix(name));
@@ -130,8 +130,8 @@ mod tests {
         Ok(element.attrs().map(|(name, value)| (name.to_string(), value.to_string())).collect())
     }
 
-    /// All tags of up to five of these pieces are read as the library reads them, with the same
-    /// complaints, also as the second one of their kind.
+    /// All tags of up to five of these pieces give the same results and errors as the library, including on a
+    /// second occurrence.
     #[test]
     fn tags_are_read_as_the_library_reads_them() {
         const PIECES: [&str; 12] =

@@ -69,12 +69,12 @@ impl<'a> Eval<'a> {
         self.charge(1)
     }
 
-    /// Counts work as so many visits.
+    /// Charges `visits` to the budget.
     fn charge(&self, visits: usize) -> Result<(), XPathError> {
         self.budget.spend(visits)
     }
 
-    /// Counts the making of a text.
+    /// Charges the budget for building a string.
     fn charged(&self, text: String) -> Result<String, XPathError> {
         self.charge(text.len() / BYTES_PER_VISIT)?;
         Ok(text)
@@ -286,7 +286,7 @@ impl<'a> Eval<'a> {
         }
     }
 
-    /// Appends what lies on `step`'s axis from `item` and passes its test, in the axis' order.
+    /// Appends the nodes on `step`'s axis from `item` that pass its test, in axis order.
     fn axis(&self, item: Item, step: &Step, out: &mut Vec<Item>) -> Result<(), XPathError> {
         let keep = |ix: u32, out: &mut Vec<Item>| -> Result<(), XPathError> {
             self.visit()?;

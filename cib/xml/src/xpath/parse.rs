@@ -165,7 +165,7 @@ const FUNCTIONS: [(&str, Function, usize, usize); 26] = [
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
     Symbol(&'static str),
-    /// A name that stands where an operator may (XPath 1.0 §3.7), such as `and`.
+    /// A name in operator position (XPath 1.0 §3.7), such as `and`.
     OperatorName(&'static str),
     Name(String),
     Number(f64),
@@ -512,7 +512,7 @@ impl Parser {
     }
 }
 
-/// `//step` is `/descendant-or-self::node()/step`; where positions do not matter, one walk does.
+/// `//step` means `/descendant-or-self::node()/step`; if positions do not matter, one traversal suffices.
 fn push_deep(steps: &mut Vec<Step>, mut step: Step) {
     if step.axis == Axis::Child && !step.predicates.iter().any(positional) {
         step.axis = Axis::Descendant;

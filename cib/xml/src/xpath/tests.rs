@@ -95,7 +95,7 @@ fn paths_are_written_with_ids() {
     assert_eq!(doc.xpath_elements(&path).unwrap(), vec![node.id()]);
 }
 
-/// A document with so many elements, each with an id and a text.
+/// A document with this many elements, each with an id and text.
 fn large(elements: usize) -> Doc {
     let element = |n: usize| format!("<e id=\"e{n}\">text</e>");
     Doc::parse(&format!("<cib>{}</cib>", (0..elements).map(element).collect::<String>())).unwrap()
@@ -135,7 +135,7 @@ fn a_search_of_the_largest_cib_is_far_from_the_limit() {
     assert_eq!(doc.xpath("/cib/e[@id='e7' or text()='x']|//e[199999]").unwrap().len(), 2);
 }
 
-/// Names that would end the string that they are put in, and then select something else.
+/// XPath injection: names that would terminate the enclosing string literal.
 #[test]
 fn a_quoted_name_is_found_and_nothing_else_whatever_is_in_it() {
     let alphabet = ['\'', '"', ']', '[', '/', '*', ' ', 'o', 'r', '=', '&', '<', ',', ')', 'é'];
