@@ -181,7 +181,7 @@ pub enum Effect {
     Warning(String),
     /// This node cannot hold the shared CIB and must leave the cluster.
     Failed(String),
-    /// Writes of the CIB to this location hang without an error.
+    /// A disk write hangs without reporting an error; the text describes it.
     CannotWrite(String),
     /// All members of the view have the same CIB.
     Synced {
@@ -263,7 +263,7 @@ pub struct Store {
     reserved: u64,
     /// This view's progress in starting its own generation.
     generation: Generation,
-    /// The CIB no longer records them as down.
+    /// Whether this view has logged that acknowledgements are waiting for other nodes to be confirmed down.
     said_unsettled: bool,
     view_committed: Version,
     /// The version of the last change in a quorate view, or of the CIB at the start of one.

@@ -2,13 +2,13 @@
 //!
 //! Differences from `fence_ipmilan`:
 //! - It always uses IPMI 2.0; `lanplus=0` and `auth` (IPMI 1.5) are ignored.
-//! - `power_wait` is 0 and `stonith_status_sleep` 0.1 s by default: the power state is polled until
-//!   it is the requested one, so there is no point in waiting first. Both accept fractions.
-//! - `method=cycle` succeeds only if the power was seen off: that the BMC accepts a power cycle
-//!   proves nothing.
-//! - Bridging (`target`) is refused, because ignoring it would fence the wrong machine.
-//! - A reboot that leaves the host off is not reported as one. It succeeds only under a cluster, for which the
-//!   node is fenced.
+//! - `power_wait` defaults to 0 and `stonith_status_sleep` to 0.1 s, because the power state is polled until
+//!   it matches. Both accept fractions.
+//! - `method=cycle` succeeds only if the power was observed off; the BMC accepting the command is not
+//!   sufficient.
+//! - Bridging (`target`) is rejected, because ignoring it would fence the wrong machine.
+//! - A reboot that leaves the host off is not reported as a reboot. It succeeds only when run by a cluster,
+//!   for which the node is fenced.
 
 mod description;
 mod options;
@@ -28,10 +28,10 @@ use options::Options;
 /// The names of the agent.
 pub const NAMES: &[&str] = &["fence_ipmilan", "fence_systole_ipmi"];
 
-/// How long a response is waited for under a cluster. A dead BMC should not delay the next fencing level.
+/// Response timeout when run by a cluster. A dead BMC should not delay the next fencing level.
 const SILENCE_UNDER_CLUSTER: Duration = Duration::from_secs(5);
-/// The same without a timeout. Over UDP, silence is the only sign of a dead BMC or a lost session, so `ipmitool`
-/// gives up as well, whatever the timeouts of `fence_ipmilan` are.
+/// Response timeout when timeouts are disabled. Over UDP, silence is the only sign of a dead BMC or a lost
+/// session, so `ipmitool` also gives up regardless of `fence_ipmilan`'s timeouts.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Runs the agent as `name` with the command line `args` (without the name); with no arguments,

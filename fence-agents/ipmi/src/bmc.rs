@@ -1,8 +1,7 @@
 //! An embedded BMC without socket or clock, for demonstrations and tests.
 //!
-//! It sends at most one response to each datagram. The number of sessions is limited, and they
-//! expire. Half-open ones expire soon, so that nobody can lock the owner out by opening sessions
-//! without logging in.
+//! It sends at most one response per datagram. Sessions are limited in number and expire. Half-open sessions
+//! expire quickly, so that unauthenticated clients cannot lock out legitimate users.
 
 mod commands;
 
@@ -19,14 +18,13 @@ use crate::rakp::{
 use crate::secret::Secret;
 use crate::wire::{self, Message, Packet, Sealed, payload};
 
-/// Sessions at a time, half-open ones included.
+/// Maximum concurrent sessions, including half-open ones.
 const SESSIONS_MAX: usize = 16;
 /// IPMI 2.0 §6.11.13: a session without traffic ends after 60 s.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Maximum time from Open Session to RAKP message 3.
 const HALF_OPEN_MAX: Duration = Duration::from_secs(10);
 
-/// A user.
 #[derive(Debug, Clone)]
 pub struct User {
     /// Name, at most 16 bytes.
@@ -42,11 +40,10 @@ pub struct User {
 pub struct BmcConfig {
     /// The users who may log in.
     pub users: Vec<User>,
-    /// Cipher suites it accepts.
+    /// Accepted cipher suites.
     pub suites: Vec<CipherSuite>,
-    /// Its own key (Kg); empty for none.
+    /// The BMC key (Kg); empty for none.
     pub bmc_key: Secret,
-    /// Its globally unique number.
     pub guid: [u8; 16],
 }
 
@@ -54,19 +51,16 @@ pub struct BmcConfig {
 pub trait PowerControl {
     /// Whether the power is on.
     fn is_on(&mut self) -> bool;
-    /// Carries out a command. `Ok` means that it was accepted: a soft shutdown continues
-    /// afterwards.
+    /// Executes a command. `Ok` means that it was accepted; a soft shutdown continues asynchronously.
     fn control(&mut self, control: ChassisControl) -> Result<(), PowerError>;
 }
 
-/// Why a power command was not carried out.
+/// Why a power command was not executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PowerError {
-    /// The BMC does not support it.
     Unsupported,
-    /// It failed.
     Failed,
-    /// The BMC cannot take it at the moment.
+    /// The BMC is temporarily busy.
     Busy,
 }
 
@@ -123,7 +117,6 @@ impl BmcSession {
     }
 }
 
-/// A BMC.
 pub struct Bmc {
     config: BmcConfig,
     entropy: Box<dyn Entropy + Send>,
@@ -318,7 +311,7 @@ impl Bmc {
             return refuse(status::INVALID_SESSION, console_session);
         };
         if message.status != status::OK {
-            // The client gives up, most likely because of a wrong password.
+            // The client aborted the login, most likely because of a wrong password.
             self.sessions.remove(&number);
             return None;
         }
@@ -383,7 +376,7 @@ impl Bmc {
         let mut ends = false;
         let repeated = active.last.as_ref().filter(|(known, _)| *known == request);
         let answer = match repeated {
-            // It was carried out, but the response was lost.
+            // The request was already executed, but its response was lost.
             Some((_, answer)) => answer.clone(),
             None => {
                 let reply = commands::inside(&self.config, active, &request, power);

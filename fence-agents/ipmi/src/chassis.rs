@@ -45,7 +45,7 @@ impl ChassisControl {
         }
     }
 
-    /// What it does, in words.
+    /// A description of the operation.
     pub fn name(self) -> &'static str {
         match self {
             Self::PowerDown => "power off",

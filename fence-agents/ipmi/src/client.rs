@@ -37,9 +37,9 @@ pub struct Timing {
     pub retry_first: Duration,
     /// The maximum time between retransmissions.
     pub retry_max: Duration,
-    /// Time limit for each step of the login.
+    /// Timeout for each login step.
     pub login_timeout: Duration,
-    /// Time limit of a command.
+    /// Timeout for a command.
     pub command_timeout: Duration,
 }
 
@@ -120,7 +120,7 @@ enum State {
 
 /// The retransmission of the pending request.
 struct Pending {
-    /// Before the session exists, the datagram; within the session it is built each time.
+    /// The datagram to resend during login. Within a session it is rebuilt each time.
     datagram: Vec<u8>,
     during: &'static str,
     began: Duration,
@@ -142,10 +142,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins to log in.
+    /// Starts the login.
     ///
     /// # Errors
-    /// If the configuration is not possible with IPMI 2.0.
+    /// If IPMI 2.0 does not support the configuration.
     pub fn new(
         config: ClientConfig,
         entropy: Box<dyn Entropy + Send>,
@@ -177,12 +177,10 @@ impl Client {
         Ok(client)
     }
 
-    /// The next datagram to send.
     pub fn poll_transmit(&mut self) -> Option<Vec<u8>> {
         self.outbox.pop_front()
     }
 
-    /// The next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -385,8 +383,8 @@ impl Client {
         self.begin(now, datagram, "logging in (RAKP message 1)");
     }
 
-    /// A step of the handshake was refused. Any status that is not about the user may be about the suite: each
-    /// suite has its own privilege limit, and some BMCs answer "invalid role" for one that they lack.
+    /// Handles a rejected handshake step. Any status unrelated to the user may be caused by the suite: each
+    /// suite has its own privilege limit, and some BMCs return "invalid role" for unsupported ones.
     fn handle_refusal(&mut self, now: Duration, during: &'static str, code: u8) {
         let user = self.config.user.clone();
         let (starts_over, error) = match code {
@@ -407,7 +405,7 @@ impl Client {
         if starts_over { self.open(now) } else { self.fail(error) }
     }
 
-    /// Why the login has failed if no suite is left.
+    /// The login error once no suite is left.
     fn all_refused(&self, during: &'static str, last: u8) -> Error {
         let is_about_role =
             |code: &u8| matches!(*code, status::INVALID_ROLE | status::UNAUTHORIZED_ROLE);

@@ -35,7 +35,7 @@ impl Connection {
         let any: SocketAddr =
             if peer.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
         let socket = UdpSocket::bind(any).map_err(|e| unreachable(e.to_string()))?;
-        // Connected: only this peer's datagrams come in, and the network's refusals are seen.
+        // A connected socket receives only this peer's datagrams and reports ICMP errors.
         socket.connect(peer).map_err(|e| unreachable(e.to_string()))?;
         let user = config.user.clone();
         let client = Client::new(config, Box::new(OsEntropy), Duration::ZERO)?;
@@ -55,17 +55,17 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The cipher suite that was agreed on.
+    /// The negotiated cipher suite.
     pub fn suite(&self) -> CipherSuite {
         self.suite
     }
 
-    /// Drives the session until it has something to say.
+    /// Drives the session until it emits an event.
     fn next_event(&mut self) -> Result<Event, Error> {
         loop {
             while let Some(datagram) = self.client.poll_transmit() {
                 if let Err(error) = self.socket.send(&datagram) {
-                    // The network may recover; the session's own time limit decides.
+                    // The network may recover, so leave the decision to the session's timeout.
                     self.refused = Some(error.to_string());
                 }
             }

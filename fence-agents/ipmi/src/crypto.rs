@@ -161,8 +161,8 @@ impl SessionKeys {
     }
 }
 
-/// Remembers which session sequence numbers were seen, so that no packet counts twice.
-/// IPMI 2.0 §13.9.3 asks for a window of at least 15 behind the highest number.
+/// Replay protection for session sequence numbers. IPMI 2.0 §13.9.3 requires a window of at least 15 behind
+/// the highest number.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayWindow {
     highest: u32,

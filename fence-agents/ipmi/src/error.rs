@@ -1,4 +1,4 @@
-//! Errors, in words that an administrator can act on.
+//! Errors, with actionable messages for administrators.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub enum Error {
     /// The address is wrong, or the network reports that it is unreachable.
     #[error("BMC {address} is unreachable: {reason}")]
     Unreachable {
-        /// Its address and port.
+        /// The BMC's address and port.
         address: String,
         /// The reason reported by the system.
         reason: String,
@@ -24,29 +24,24 @@ pub enum Error {
         .waited.as_secs_f32()
     )]
     NoAnswer {
-        /// What the client was doing.
+        /// The operation in progress.
         during: &'static str,
-        /// How long it waited.
         waited: Duration,
     },
-    /// The BMC has another password for this user.
     #[error("wrong password for user \"{user}\" (or wrong BMC key)")]
     WrongPassword {
-        /// The user's name.
         user: String,
     },
     /// The BMC has no such user.
     #[error("the BMC does not know the user \"{user}\", or the user may not log in over the LAN")]
     UnknownUser {
-        /// The user's name.
         user: String,
     },
-    /// The user may not do this.
+    /// The user lacks the required privilege.
     #[error("insufficient privilege: user \"{user}\" may not {what}")]
     InsufficientPrivilege {
-        /// The user's name.
         user: String,
-        /// What was refused.
+        /// The rejected operation.
         what: String,
     },
     /// There is no common cipher suite.
@@ -61,7 +56,6 @@ pub enum Error {
     /// The BMC refused a step of the login.
     #[error("the BMC refused {during} with status {status:#04x}")]
     Refused {
-        /// Which step.
         during: &'static str,
         /// RMCP+ status code, IPMI 2.0 table 13-15.
         status: u8,
@@ -69,7 +63,6 @@ pub enum Error {
     /// The BMC returned an error for a command.
     #[error("the BMC refused {command}: {} (completion code {code:#04x})", completion_text(*.code))]
     Completion {
-        /// Which command.
         command: &'static str,
         /// IPMI completion code.
         code: u8,
@@ -77,13 +70,12 @@ pub enum Error {
     /// A signed response is invalid.
     #[error("the BMC's response to {command} is malformed")]
     Malformed {
-        /// Which command.
         command: &'static str,
     },
     /// The BMC ended the session.
     #[error("the session with the BMC is closed")]
     Closed,
-    /// The configuration is not possible with IPMI 2.0.
+    /// IPMI 2.0 does not support the configuration.
     #[error("{0}")]
     Unusable(String),
 }
@@ -99,7 +91,7 @@ impl Error {
     pub(crate) fn is_busy(&self, command: Option<Command>) -> bool {
         match self {
             Self::NoFreeSession | Self::Completion { code: 0xc0 | 0xc4 | 0xd2, .. } => true,
-            // The command may have been carried out.
+            // The command may have been executed.
             Self::Completion { code: 0xc3 | 0xce, .. } => {
                 command.is_none_or(Command::is_repeatable)
             }
@@ -117,7 +109,7 @@ impl Error {
     }
 }
 
-/// A completion code in words (IPMI 2.0, table 5-2).
+/// Describes a completion code (IPMI 2.0, table 5-2).
 fn completion_text(code: u8) -> &'static str {
     match code {
         0xc0 => "busy",

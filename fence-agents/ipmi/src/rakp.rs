@@ -60,7 +60,6 @@ impl Privilege {
             .find(|level| level.name() == name)
     }
 
-    /// Name of the level.
     pub fn name(self) -> &'static str {
         match self {
             Self::Callback => "callback",
@@ -234,8 +233,8 @@ impl Rakp2 {
     }
 }
 
-/// RAKP messages 3 and 4 have one form: a session number and a code. Message 3 carries the BMC's
-/// session number and the console's proof, message 4 the console's and the BMC's last word.
+/// RAKP messages 3 and 4, which share a format: a session id and a code. Message 3 has the BMC's session id
+/// and the console's proof; message 4 has the console's session id and the BMC's integrity check value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rakp34 {
     pub(crate) tag: u8,
@@ -262,11 +261,11 @@ impl Rakp34 {
     }
 }
 
-/// Everything both sides know once RAKP message 2 has arrived.
+/// The handshake state shared by both sides after RAKP message 2.
 pub(crate) struct Exchange<'a> {
     pub(crate) suite: CipherSuite,
     pub(crate) password: &'a Secret,
-    /// The BMC's own key; empty means that the password takes its place.
+    /// The BMC key; if empty, the password is used instead.
     pub(crate) bmc_key: &'a Secret,
     pub(crate) console_session: u32,
     pub(crate) bmc_session: u32,
@@ -310,7 +309,7 @@ impl Exchange<'_> {
         self.suite.hash(key.bytes(), &[&self.console_random, &self.bmc_random, &self.name()])
     }
 
-    /// The BMC's last word in RAKP message 4.
+    /// The BMC's integrity check value in RAKP message 4.
     pub(crate) fn code4(&self) -> Vec<u8> {
         let session = self.bmc_session.to_le_bytes();
         let parts: [&[u8]; 3] = [&self.console_random, &session, &self.bmc_guid];

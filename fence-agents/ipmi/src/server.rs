@@ -16,13 +16,13 @@ use crate::wire::DATAGRAM_BYTES_MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BmcFault {
-    /// It works normally.
+    /// No fault.
     None = 0,
-    /// It does not respond.
+    /// The BMC does not respond.
     Frozen = 1,
-    /// It acknowledges power commands without carrying them out.
+    /// The BMC acknowledges power commands without executing them.
     Lying = 2,
-    /// It refuses power commands.
+    /// The BMC rejects power commands.
     Failing = 3,
 }
 
@@ -88,12 +88,12 @@ impl BmcServer {
         Ok(Self { handle, address, thread: Some(thread) })
     }
 
-    /// The address of its socket.
+    /// The socket's local address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A handle to control it from other threads.
+    /// A handle for controlling the BMC from other threads.
     pub fn handle(&self) -> BmcHandle {
         self.handle.clone()
     }

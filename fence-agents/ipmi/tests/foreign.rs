@@ -1,5 +1,5 @@
-//! Against other people's programs: `ipmitool` and FreeIPMI as consoles of the embedded BMC, and
-//! OpenIPMI's `ipmi_sim` as a BMC for the fence agent.
+//! Interoperability tests: `ipmitool` and FreeIPMI as consoles for the embedded BMC, and OpenIPMI's
+//! `ipmi_sim` as a BMC for the fence agent.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -93,7 +93,7 @@ fn freeipmi_as_console() {
     }
 }
 
-/// OpenIPMI's simulator with a host that is a file.
+/// OpenIPMI's simulator, with the host's power state kept in a file.
 struct Simulator {
     child: Child,
     folder: PathBuf,
@@ -188,7 +188,7 @@ impl Drop for Simulator {
     }
 }
 
-/// The simulator knows suite 3 only, so this is the way down from 17 as well.
+/// The simulator supports only suite 3, so this also tests the fallback from 17.
 #[test]
 #[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn ipmi_sim_as_bmc() {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use common::agent;
 
-/// Prints its port. It is busy for every other power command.
+/// A BMC script that prints its port and reports busy for every second power command.
 const BMC: &str = r#"
 import pyghmi.ipmi.bmc
 
@@ -70,7 +70,7 @@ fn relay(port: u16, delay: Duration, only: Option<u8>) -> u16 {
     let front = Arc::new(UdpSocket::bind("127.0.0.1:0").unwrap());
     let own = front.local_addr().unwrap().port();
     spawn(move || {
-        // pyghmi tells sessions apart by the client's port.
+        // pyghmi identifies sessions by the client's port.
         let mut backs: BTreeMap<SocketAddr, Arc<UdpSocket>> = BTreeMap::new();
         let mut buffer = [0; 1024];
         while let Ok((length, client)) = front.recv_from(&mut buffer) {

@@ -1,14 +1,14 @@
-//! Hears that a node writes a crash dump: the fence agent, with the options, actions and exit codes of
+//! Fence agent that detects a node writing a crash dump, with the options, actions and exit codes of
 //! `fence_kdump`.
 //!
-//! After a crash, the kernel that writes the dump runs nothing else, and `fence_kdump_send` says so every
-//! few seconds. Such a node counts as fenced, without losing the dump. The messages carry no signature; the
-//! fencer only has this agent listen for nodes that the cluster has lost.
+//! After a crash, the dump kernel runs nothing else, and `fence_kdump_send` announces this every few seconds.
+//! Such a node counts as fenced without losing the dump. The messages are unauthenticated; the fencer only
+//! runs this agent for nodes that the cluster has lost.
 //!
 //! Differences from `fence_kdump`:
 //! - `monitor` checks that a crash kernel is loaded, not only that memory is reserved for one;
-//! - several nodes can be waited for at the same time;
-//! - addresses of both families can be named together.
+//! - the agent can wait for several nodes at once;
+//! - IPv4 and IPv6 addresses can be mixed.
 
 #![forbid(unsafe_code)]
 
@@ -28,7 +28,7 @@ pub const NAMES: &[&str] = &["fence_kdump", "fence_systole_kdump"];
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;
 
-/// Says whether the kernel that would write a dump is loaded.
+/// Reports whether a crash kernel is loaded.
 const CRASH_KERNEL: &str = "/sys/kernel/kexec_crash_loaded";
 
 /// Runs the agent as `name` with the command line `args` (without the name); with no arguments,
@@ -73,7 +73,7 @@ fn find_crash_kernel() -> Result<(), String> {
     Err(reason.to_owned())
 }
 
-/// Prints a line. It is not an error if the reader has gone away.
+/// Prints a line, ignoring a closed pipe.
 fn print(text: &str) {
     let _ = writeln!(stdout(), "{text}");
 }

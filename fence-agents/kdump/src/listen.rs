@@ -14,9 +14,9 @@ use nix::sys::socket::{
 
 use crate::options::{Family, Options};
 
-/// A message: a fixed number and the version, in the byte order of the machine.
+/// The message: magic number and version, in native byte order.
 const MESSAGE: [u32; 2] = [0x1b30_2a40, 1];
-/// How often to try again while another program has the port.
+/// Retry interval while another program holds the port.
 const PORT_RETRY: Duration = Duration::from_millis(100);
 
 fn is_message(bytes: &[u8]) -> bool {
@@ -49,8 +49,9 @@ fn addresses(options: &Options) -> Result<Vec<IpAddr>, String> {
     Ok(found)
 }
 
-/// A socket that shares the port with other runs of the agent, which wait for other nodes. Linux gives
-/// each datagram to the socket that is connected to its sender, and those of strangers to any other.
+/// Opens a socket that shares the port with other agent instances waiting for other nodes. Linux delivers
+/// each datagram to the socket connected to its sender, and datagrams from unknown senders to any other
+/// socket.
 fn listen_to(node: Option<IpAddr>, any: IpAddr, port: u16) -> io::Result<UdpSocket> {
     let family = if any.is_ipv6() { AddressFamily::Inet6 } else { AddressFamily::Inet };
     let socket = socket(family, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
@@ -58,18 +59,18 @@ fn listen_to(node: Option<IpAddr>, any: IpAddr, port: u16) -> io::Result<UdpSock
     bind(socket.as_raw_fd(), &SockaddrStorage::from(SocketAddr::new(any, port)))?;
     let socket = UdpSocket::from(socket);
     if let Some(node) = node {
-        // From any port.
+        // Port 0 matches any source port.
         socket.connect((node, 0))?;
     }
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// One socket for each address, and one for strangers. Waits while another program has the port, such
-/// as `fence_kdump` of the package fence-agents, which does not share it.
+/// Opens one socket per address and one for unknown senders. Waits while a program that does not share the
+/// port holds it, such as the stock `fence_kdump`.
 fn listen(options: &Options, from: &[IpAddr], until: Instant) -> Result<Vec<UdpSocket>, String> {
     let any = |is_ipv6: bool| -> IpAddr {
-        // It hears IPv4 as well.
+        // An IPv6 socket also receives IPv4.
         if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     };
     let strangers = loop {
@@ -81,7 +82,7 @@ fn listen(options: &Options, from: &[IpAddr], until: Instant) -> Result<Vec<UdpS
             Err(error) => return Err(unheard(options, &error)),
         }
     };
-    // If there is no route to an address, the node is a stranger there.
+    // An address without a route is handled by the unconnected socket.
     let nodes =
         from.iter().flat_map(|node| listen_to(Some(*node), any(node.is_ipv6()), options.port));
     Ok(nodes.chain([strangers]).collect())
@@ -91,13 +92,13 @@ fn unheard(options: &Options, error: &io::Error) -> String {
     format!("cannot listen on UDP port {}: {error}", options.port)
 }
 
-/// Returns the address from which the node has said that it writes a dump.
+/// Waits for the node's dump announcement and returns its source address.
 pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
     let until = Instant::now() + options.timeout;
     let from = addresses(options)?;
     let sockets = listen(options, &from, until)?;
     let mut stranger = None;
-    // Longer than a message, so that a longer datagram does not pass for one.
+    // Larger than a message, so that a longer datagram is not truncated to a valid one.
     let mut buffer = [0; 64];
     loop {
         let left = until.saturating_duration_since(Instant::now());

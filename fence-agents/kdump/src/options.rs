@@ -51,7 +51,6 @@ const SPECS: &[Spec] = &[
     spec("usage", Some('h'), "help", "", Switch, None, "Print this help"),
 ];
 
-/// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Off,
@@ -62,7 +61,7 @@ pub(crate) enum Action {
     Version,
 }
 
-/// Which addresses count.
+/// The address families to accept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     Any,

@@ -8,13 +8,13 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// What `fence_kdump_send` sends.
+/// The message that `fence_kdump_send` sends.
 const MESSAGE: [u8; 8] = [0x40, 0x2a, 0x30, 0x1b, 1, 0, 0, 0];
 /// Where the tests unpack the package fence-agents.
 const SENDER: &str =
     "/var/cache/systole-tests/fence-agents/usr/libexec/fence-agents/fence_kdump_send";
 
-/// A port that nobody uses at the moment.
+/// A currently unused port.
 fn free_port() -> u16 {
     UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -30,14 +30,14 @@ fn start(options: &str) -> Child {
     child
 }
 
-/// Its exit code, and what it has said.
+/// Waits for the agent and returns its exit code and output.
 fn end(child: Child) -> (i32, String) {
     let output = child.wait_with_output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
 
-/// Sends until the agent has ended: it may have yet to listen.
+/// Sends repeatedly until the agent exits, since it may not be listening yet.
 fn send_until_end(child: &mut Child, from: &str, to: u16, message: &[u8]) {
     let socket = UdpSocket::bind((from, 0)).unwrap();
     while child.try_wait().unwrap().is_none() {
@@ -96,7 +96,7 @@ fn an_unknown_node_is_named_with_a_remedy() {
     assert!(code == 1 && said.contains("/etc/hosts"), "{said}");
 }
 
-/// The program that a crashed node runs.
+/// `fence_kdump_send` is the program that a crashed node runs.
 #[test]
 #[ignore = "needs the package fence-agents"]
 fn a_message_of_fence_kdump_send_is_understood() {

@@ -2,15 +2,15 @@
 
 use crate::{Kind, Spec};
 
-/// What an agent says about itself.
+/// An agent's self-description.
 pub struct Agent {
-    /// What it fences with, in a few words.
+    /// A short description of the fencing method.
     pub short: &'static str,
-    /// What it does.
+    /// The full description.
     pub long: &'static str,
-    /// Its options, in the order of the metadata.
+    /// The options, in metadata order.
     pub specs: &'static [Spec],
-    /// The attributes of its actions, each beginning with the name.
+    /// The attributes of each action, starting with its name.
     pub actions: &'static [&'static str],
 }
 
@@ -58,7 +58,7 @@ fn parameter(spec: &Spec, old: bool) -> String {
     )
 }
 
-/// The metadata of an agent that is called by this name.
+/// The metadata of an agent invoked as `name`.
 pub fn metadata(name: &str, agent: &Agent) -> String {
     let mut parameters = String::new();
     for spec in agent.specs {
@@ -82,7 +82,7 @@ pub fn metadata(name: &str, agent: &Agent) -> String {
     )
 }
 
-/// The help of an agent that is called by this name.
+/// The help text of an agent invoked as `name`.
 pub fn usage(name: &str, agent: &Agent) -> String {
     let mut text = format!("Usage:\n\t{name} [options]\nOptions:\n");
     for spec in agent.specs {

@@ -1,4 +1,4 @@
-//! The options that an agent is given.
+//! Parses the options passed to an agent.
 
 use std::io::Read;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use zeroize::Zeroizing;
 
 use crate::Spec;
 
-/// The rest of a longer standard input is ignored.
+/// Standard input beyond this size is ignored.
 const INPUT_BYTES_MAX: u64 = 64 * 1024;
 
-/// Options with their unparsed values. The last one of a name counts.
+/// Options with their unparsed values. The last occurrence of a name wins.
 pub struct Given {
     specs: &'static [Spec],
     values: Vec<(&'static Spec, Zeroizing<String>)>,
@@ -18,7 +18,7 @@ pub struct Given {
 }
 
 impl Given {
-    /// From the command line, or from standard input if that is empty.
+    /// Reads the command line, or standard input if there are no arguments.
     pub fn read(specs: &'static [Spec], args: &[String]) -> Result<Given, String> {
         if !args.is_empty() {
             return Given::from_arguments(specs, args);
@@ -54,7 +54,7 @@ impl Given {
                 Some(spec) => given.add(spec, unquoted.unwrap_or(value)),
                 // The cluster passes the host's name this way.
                 None if name == "nodename" => {}
-                // Without the value, which may be a password.
+                // Omit the value, which may be a password.
                 None => given.warnings.push(format!("ignoring unknown option \"{name}\"")),
             }
         }

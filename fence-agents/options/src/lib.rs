@@ -1,7 +1,7 @@
-//! Options and metadata of fence agents: an agent has a table of [`Spec`]s, from which follow its
-//! command line, its standard input, its help and its metadata.
+//! Fence agent options and metadata. An agent's command line, standard input format, help and metadata are
+//! all derived from its table of [`Spec`]s.
 //!
-//! Values may be passwords: they are wiped when dropped, and no message contains one.
+//! Values may be passwords, so they are wiped on drop and never appear in messages.
 
 #![forbid(unsafe_code)]
 
@@ -11,8 +11,8 @@ mod given;
 pub use describe::{Agent, metadata, usage};
 pub use given::Given;
 
-/// The main function of an agent that is a program of its own. `run` gets its name and its arguments, and returns
-/// the exit code.
+/// The main function of a stand-alone agent. `run` receives the program name and arguments and returns the
+/// exit code.
 pub fn start(run: fn(&str, &[String]) -> i32) -> ! {
     let mut args = std::env::args();
     let path = args.next().unwrap_or_default();
@@ -31,7 +31,7 @@ pub enum Kind {
     Seconds,
     /// On or off; it takes no value on the command line.
     Switch,
-    /// One of these words.
+    /// One of these keywords.
     Choice(&'static [&'static str]),
 }
 
@@ -48,17 +48,16 @@ pub struct Spec {
     pub long: &'static str,
     /// The placeholder for the value in the help.
     pub value: &'static str,
-    /// The type of its value.
     pub kind: Kind,
     /// The value if none is given.
     pub default: Option<&'static str>,
-    /// Whether the metadata calls it required.
+    /// Whether the metadata marks the option as required.
     pub required: bool,
-    /// What it means.
+    /// The description.
     pub text: &'static str,
 }
 
-/// An option that is not required and always had this name.
+/// An optional option without a former name.
 pub const fn spec(
     name: &'static str,
     short: Option<char>,
@@ -71,7 +70,7 @@ pub const fn spec(
     Spec { name, old_name: None, short, long, value, kind, default, required: false, text }
 }
 
-/// Two tables of options as one, which has `N` of them.
+/// Concatenates two option tables into one of length `N`.
 pub const fn join<const N: usize>(first: &[Spec], second: &[Spec]) -> [Spec; N] {
     assert!(first.len() + second.len() == N, "the joined table has another length");
     let mut all = [first[0]; N];
@@ -84,19 +83,19 @@ pub const fn join<const N: usize>(first: &[Spec], second: &[Spec]) -> [Spec; N] 
 }
 
 impl Spec {
-    /// With its older name.
+    /// Sets the option's former name.
     pub const fn formerly(mut self, old_name: &'static str) -> Self {
         self.old_name = Some(old_name);
         self
     }
 
-    /// Called required in the metadata.
+    /// Marks the option as required in the metadata.
     pub const fn required(mut self) -> Self {
         self.required = true;
         self
     }
 
-    /// Whether the agent only accepts it because others know it.
+    /// Whether the option is accepted only for compatibility.
     fn is_idle(&self) -> bool {
         self.text.starts_with("Ignored")
     }

@@ -1,8 +1,8 @@
-//! What fence agents that switch a host's power have in common: options, actions, output and exit codes.
-//! An agent adds its own options, and a [`Device`] that reads and switches the power.
+//! Shared code for power fence agents: options, actions, output and exit codes. An agent adds its own options
+//! and a [`Device`] that reads and switches the power.
 //!
-//! Invariant: an action succeeds only once the device has reported the requested state. That it accepted
-//! a command is not enough.
+//! Invariant: an action succeeds only once the device reports the requested state. An accepted command is not
+//! enough.
 //!
 //! Interface: `FenceAgentAPI.md` of the fence-agents project.
 

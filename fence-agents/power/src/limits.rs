@@ -1,24 +1,23 @@
-//! Timeouts, with the meaning that they have in the package fence-agents.
+//! Timeouts, with the semantics of the fence-agents package.
 //!
-//! There, 0 means no limit, and `disable_timeout` lifts all three. It is on by default under a cluster, which
-//! has its own timeout for the whole action.
+//! A value of 0 means no limit, and `disable_timeout` disables all three. It is on by default when run by a
+//! cluster, which has its own timeout for the whole action.
 
 use std::time::Duration;
 
 use fence_agents_options::Given;
 
-/// Longer timeouts count as this, so that sums of them cannot overflow.
+/// Timeouts are capped at this value so that their sums cannot overflow.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
 const OPTIONS: [&str; 3] = ["login_timeout", "shell_timeout", "power_timeout"];
 
 /// One timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
-    /// It expires after this time.
     After(Duration),
-    /// The user has switched it off.
+    /// Disabled by the user.
     Unlimited,
-    /// The cluster ends the agent if the action takes too long.
+    /// The cluster kills the agent if the action takes too long.
     Cluster,
 }
 
@@ -45,14 +44,14 @@ pub struct Limits {
     pub power: Limit,
 }
 
-/// Who runs the agent, and by which name.
+/// The kind of caller, and the name under which it runs the agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caller {
     /// A person or a script.
     User,
-    /// A cluster, by a name such as `fence_systole_ipmi`: timeouts that are set apply.
+    /// A cluster, using a name such as `fence_systole_ipmi`. Configured timeouts apply.
     Cluster,
-    /// A cluster, by the name of an agent of the package fence-agents. That agent ignores timeouts that are set,
+    /// A cluster, using the name of a stock fence-agents agent. The stock agent ignores configured timeouts,
     /// so a working configuration may contain ones that are too short.
     ClusterAsStockAgent,
 }

@@ -37,7 +37,7 @@ pub fn run<D: Device>(
     });
     result.unwrap_or_else(|reason| {
         if !is_quiet {
-            // A BMC may say anything, and what it says reaches the history of all nodes.
+            // Truncate, because BMC messages are untrusted and end up in every node's history.
             eprintln!("{name}: Failed: {reason:.1000}");
         }
         FAILURE
@@ -57,7 +57,7 @@ fn act<D: Device>(
         Action::Version => print(&format!("{name} {}", env!("CARGO_PKG_VERSION"))),
         Action::Metadata => print(&metadata(name, agent)),
         Action::ValidateAll => _ = device(given, settings.limits, Password::default())?,
-        // Which hosts it can switch is up to the configuration.
+        // The configuration determines which hosts the device can switch.
         Action::List => print("N/A"),
         _ => {
             let device = device(given, settings.limits, password(given)?)?;
@@ -68,7 +68,7 @@ fn act<D: Device>(
     Ok(SUCCESS)
 }
 
-/// Prints a line. It is not an error if the reader has gone away.
+/// Prints a line, ignoring a closed pipe.
 fn print(text: &str) {
     let _ = writeln!(stdout(), "{text}");
 }
@@ -117,7 +117,7 @@ fn fence<D: Device>(
             if settings.caller == Caller::User {
                 return Err(failure);
             }
-            // The node is fenced. A cluster would take a failure to mean that it may still run.
+            // The node is fenced. On a failure, the cluster would assume that it may still be running.
             fencing.runtime.warn(&failure.to_string());
             "Success: Powered OFF"
         }

@@ -1,4 +1,4 @@
-//! Options that all of these agents have.
+//! Options common to all power fence agents.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -88,7 +88,7 @@ pub const SPECS: [Spec; 20] = [
     ),
 ];
 
-/// The actions, as the metadata has them.
+/// The actions listed in the metadata.
 pub const ACTIONS: &[&str] = &[
     "name=\"on\" automatic=\"0\"",
     "name=\"off\"",
@@ -104,7 +104,6 @@ pub const ACTIONS: &[&str] = &[
     "name=\"system-uuid\"",
 ];
 
-/// What to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     On,

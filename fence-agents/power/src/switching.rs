@@ -1,44 +1,42 @@
-//! The actions, for any device and clock. An action succeeds only once the device has reported the
-//! requested state; that it accepted a command is not enough.
+//! The power actions, generic over device and clock. An action succeeds only once the device reports the
+//! requested state; an accepted command is not enough.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::limits::Limit;
 
-/// The longest interval of polling, unless a longer one is configured: some BMCs crash under many requests.
+/// Maximum polling interval, unless a longer one is configured. The interval grows because some BMCs crash
+/// under frequent requests.
 const POLL_MAX: Duration = Duration::from_secs(1);
-/// The first pause before a busy device is asked again; it doubles up to the second.
+/// Initial and maximum backoff for a busy device.
 const BUSY_PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(4));
-/// The longest pause that a device can ask for.
+/// Maximum retry delay that a device can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
-/// How often a busy device is asked, however short the timeout is.
+/// Minimum attempts on a busy device, regardless of the timeout.
 const BUSY_ATTEMPTS_MIN: u32 = 3;
 /// How long a busy device is retried if there is no timeout.
 const BUSY_MAX: Duration = Duration::from_secs(120);
 /// The limit of waits that must end before a cluster kills the agent, and the time after which an ignored
 /// "power on" is repeated if there is no timeout.
 const STEP_TIME: Duration = Duration::from_secs(20);
-/// After what time the agent says what it waits for. If it is killed, that is the only explanation.
+/// Delay before the agent logs what it is waiting for. If it is killed, that is the only diagnostic.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// What a device says about a host's power.
+/// A host's power state as reported by a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Power {
-    /// It is on.
     On,
-    /// It is off.
     Off,
-    /// It is being switched, so neither is certain.
+    /// In transition.
     Changing,
 }
 
-/// What a device can be told to do.
+/// A power command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Command {
     /// Power off at once, without a shutdown.
     Off,
-    /// Power on.
     On,
     /// Off, a pause, and on again.
     Cycle,
@@ -47,12 +45,12 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it is idempotent.
+    /// Whether the command is idempotent.
     pub fn is_repeatable(self) -> bool {
         matches!(self, Self::Off | Self::On)
     }
 
-    /// What it does, in words.
+    /// A description of the command.
     pub fn name(self) -> &'static str {
         match self {
             Self::Off => "power off",
@@ -65,15 +63,14 @@ impl Command {
 
 /// A switch for a host's power.
 pub trait Device {
-    /// Why it did not answer, or refused.
     type Error: fmt::Display;
     /// Reads the state.
     fn power(&mut self) -> Result<Power, Self::Error>;
-    /// Checks that it can be used.
+    /// Checks that the device is usable.
     fn check(&mut self) -> Result<(), Self::Error> {
         self.power().map(|_| ())
     }
-    /// Gives a command. It need not have taken effect when this returns.
+    /// Issues a command, which may not have taken effect when this returns.
     fn command(&mut self, command: Command) -> Result<(), Self::Error>;
     /// The UUID of the host, if the device knows it.
     fn system_uuid(&mut self) -> Result<Option<String>, Self::Error>;
@@ -202,7 +199,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         Ok(self.finish_reboot())
     }
 
-    /// Reboot by the BMC's own power cycle.
+    /// Reboots using the BMC's own power cycle.
     pub(crate) fn cycle(&mut self) -> Outcome<D> {
         if self.power()? == Power::Off {
             return Ok(self.finish_reboot());
@@ -228,7 +225,8 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         self.power_timeout.time(Some(STEP_TIME))
     }
 
-    /// The host is fenced by now, which a cluster would not learn if it killed the agent.
+    /// Powers the host back on. It is already fenced, which the cluster would not learn if it killed the
+    /// agent.
     fn finish_reboot(&mut self) -> Done<D::Error> {
         match self.power_on(self.retry_on, self.step_limit()) {
             Ok(()) => Done::Rebooted,
@@ -254,7 +252,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         }
     }
 
-    /// Gives a command until the device accepts it.
+    /// Retries a command until the device accepts it.
     fn command(
         &mut self,
         command: Command,
@@ -262,7 +260,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     ) -> Result<(), Failure<D::Error>> {
         self.while_busy(Some(command), limit, |device| {
             device.command(command).or_else(|error| {
-                // Some BMCs refuse a command whose result is the current state, or report an error and obey.
+                // Some BMCs reject a command for the current state, or report an error but execute it.
                 let is_reached = |goal| device.power().is_ok_and(|power| power == goal);
                 if goal(command).is_some_and(is_reached) { Ok(()) } else { Err(error) }
             })
@@ -295,7 +293,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         }
     }
 
-    /// Waits until the state has followed a command to power off or on.
+    /// Waits until the power state reflects an on or off command.
     fn confirm(
         &mut self,
         command: Command,
@@ -343,7 +341,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     }
 }
 
-/// The state that a command leads to, if it has a lasting one.
+/// The final state that a command leads to, if any.
 fn goal(command: Command) -> Option<Power> {
     match command {
         Command::Off => Some(Power::Off),

@@ -13,7 +13,7 @@ use crate::system::{choose, link, only_physical, power, reset, uuid};
 /// The system behind a BMC.
 pub(crate) struct Bmc {
     client: Client,
-    /// Where Redfish begins.
+    /// The Redfish service root.
     root: String,
     /// The system's URI, once it is known.
     system: Option<String>,
@@ -63,7 +63,7 @@ impl Device for Bmc {
 
     fn check(&mut self) -> Result<(), Error> {
         match self.power() {
-            // A monitor is for all nodes of the device, and names none.
+            // A monitor applies to the whole device and names no node.
             Err(Error::Unclear { .. }) if self.plug.is_none() => Ok(()),
             result => result.map(|_| ()),
         }

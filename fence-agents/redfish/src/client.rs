@@ -21,20 +21,21 @@ use zeroize::Zeroizing;
 use crate::error::Error;
 use crate::options::Options;
 
-/// The longest answer that is read. That of a system has a few kilobytes.
+/// Maximum response size. A system resource is a few kilobytes.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
-/// How often a request may be redirected.
+/// Maximum redirects per request.
 const REDIRECTS_MAX: u32 = 3;
-/// How often a request is made if the BMC closes the connection.
+/// Attempts per request if the BMC closes the connection.
 const ATTEMPTS: u32 = 3;
-/// The pause in between.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The time limit of a connection under a cluster, so that a dead BMC does not delay the next fencing level for
-/// the cluster's whole timeout.
+/// Connect timeout when run by a cluster, so that a dead BMC does not delay the next fencing level for the
+/// cluster's whole timeout.
 const CONNECT_UNDER_CLUSTER: Duration = Duration::from_secs(15);
-/// The time limit of the logout, on which the result does not depend.
+/// Timeout for the logout, which does not affect the result.
 const LOGOUT_TIME: Duration = Duration::from_secs(3);
-/// Ends of message ids that mean "not now", even with status 400: those of iDRAC and iLO, and the standard ones.
+/// Message id suffixes that indicate a temporary condition, even with status 400: iDRAC's, iLO's and the
+/// standard ones.
 const TEMPORARY: [&str; 5] = [
     "SYS518",
     "InvalidOperationForSystemState",
@@ -42,23 +43,23 @@ const TEMPORARY: [&str; 5] = [
     "ResourceInStandby",
     "ServiceTemporarilyUnavailable",
 ];
-/// The most characters of the BMC's own message that an error contains.
+/// Maximum characters of a BMC message to include in an error.
 const MESSAGE_MAX: usize = 200;
-/// Where distributions keep the certificates that they trust.
+/// CA bundle locations of common distributions.
 const TRUSTED: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
 ];
 
-/// How requests show who makes them.
+/// The authentication method.
 enum Login {
     Basic(Zeroizing<String>),
     /// A session's token, and the session's URI.
     Session(Zeroizing<String>, Option<String>),
 }
 
-/// A BMC, and a user of it.
+/// A BMC connection with its credentials.
 pub(crate) struct Client {
     agent: Agent,
     /// Address and port, as in a URI.
@@ -66,7 +67,7 @@ pub(crate) struct Client {
     user: String,
     password: Zeroizing<String>,
     login: Login,
-    /// Where sessions are made.
+    /// The sessions collection URI.
     sessions: String,
 }
 
@@ -91,7 +92,7 @@ impl Client {
         let config = Agent::config_builder()
             .tls_config(tls.build())
             .https_only(true)
-            // BMCs are in the same network, whatever the environment says about proxies.
+            // BMCs are on the local network, so ignore proxy environment variables.
             .proxy(None)
             .max_redirects(0)
             .max_redirects_will_error(false)
@@ -128,7 +129,7 @@ impl Client {
         })
     }
 
-    /// Has the BMC carry out an action; several times if it closes the connection, unless that would do harm.
+    /// Executes an action, retrying after a closed connection if the action is `repeatable`.
     pub(crate) fn post(&mut self, uri: &str, body: &Value, repeatable: bool) -> Result<(), Error> {
         let attempts = if repeatable { ATTEMPTS } else { 1 };
         self.ask(&Method::POST, uri, Some(body), attempts).map(|_| ())
@@ -177,14 +178,14 @@ impl Client {
         }
     }
 
-    /// Makes a session, as basic authentication is switched off.
+    /// Creates a session, for BMCs without basic authentication.
     fn log_in(&mut self) -> Result<(), Error> {
         let body = json!({"UserName": self.user, "Password": *self.password});
         let uri = self.sessions.clone();
         let answer = self.exchange(&Method::POST, &uri, Some(&body), None)?;
         match (answer.status, answer.header("X-Auth-Token")) {
             (200..=299, Some(token)) => {
-                // It may be given with another name of the BMC, where nothing is sent to.
+                // The URI may use another host name for the BMC, which is never contacted.
                 let session = answer.header("Location").and_then(|uri| {
                     let rest = uri.strip_prefix("https://").unwrap_or(uri);
                     rest.find('/').map(|at| rest[at..].to_owned())
@@ -218,7 +219,7 @@ impl Client {
         Err(Error::Invalid { request: format!("{method} {uri}"), reason })
     }
 
-    /// The path of a URI that the BMC has given, unless that belongs to another host.
+    /// The path of a URI returned by the BMC, unless it refers to another host.
     fn path(&self, uri: &str) -> Result<String, Error> {
         let elsewhere = || Error::Elsewhere { address: self.address.clone(), to: uri.to_owned() };
         let path = match uri.strip_prefix("https://") {
@@ -317,7 +318,7 @@ impl Client {
 }
 
 impl Drop for Client {
-    /// BMCs only have a few sessions.
+    /// Logs out, because BMCs allow only a few sessions.
     fn drop(&mut self) {
         if let Login::Session(_, Some(session)) = &self.login {
             let _ = self.exchange(&Method::DELETE, session, None, Some(&self.login));
@@ -325,7 +326,7 @@ impl Drop for Client {
     }
 }
 
-/// What the BMC has answered.
+/// An HTTP response.
 struct Answer {
     status: u16,
     headers: HeaderMap,
@@ -357,13 +358,13 @@ impl Answer {
         ids.filter_map(Value::as_str).any(|id| TEMPORARY.iter().any(|end| id.ends_with(end)))
     }
 
-    /// Whether the BMC has looked at the password: without this header, it wants a session.
+    /// Whether the BMC supports basic authentication; without this header it requires a session.
     fn knows_basic(&self) -> bool {
         let offers = self.headers.get_all("WWW-Authenticate").iter();
         offers.flat_map(|offer| offer.to_str()).any(|o| o.to_ascii_lowercase().contains("basic"))
     }
 
-    /// What the BMC says about an error (DSP0266, "Error responses").
+    /// The BMC's error message (DSP0266, "Error responses").
     fn message(&self) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         let error = &body["error"];
@@ -386,7 +387,7 @@ fn distrust(error: &CertificateError) -> String {
             "it is for another address"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
-        // The library has no name for this, which is what most BMCs come with.
+        // The library has no variant for this case, although most BMCs ship such a certificate.
         CertificateError::Other(other) if other.to_string().contains("CaUsedAsEndEntity") => {
             "it is self-signed"
         }

@@ -1,10 +1,10 @@
-//! Errors, in words that an administrator can act on.
+//! Errors, with actionable messages for administrators.
 
 use std::time::Duration;
 
 use fence_agents_power::Command;
 
-/// Why the BMC was not asked, or did not do what it was told.
+/// Why a request could not be sent or was not executed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("BMC {address} is unreachable: {reason}; check its address, power and network")]
@@ -41,7 +41,7 @@ pub(crate) enum Error {
         request: String,
         status: u16,
         message: String,
-        /// Whether the message says that the condition is temporary.
+        /// Whether the message indicates a temporary condition.
         is_temporary: bool,
         retry_after: Duration,
     },
@@ -71,7 +71,7 @@ impl Error {
         let Error::Refused { status, is_temporary, retry_after, .. } = self else { return None };
         let is_busy = match status {
             409 | 429 | 503 => true,
-            // The command may have been carried out.
+            // The command may have been executed.
             408 | 500 | 502 | 504 => command.is_none_or(Command::is_repeatable),
             // For a while after "power off", BMCs refuse "power on" with all kinds of messages.
             400 => *is_temporary || command == Some(Command::On),

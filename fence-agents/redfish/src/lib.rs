@@ -1,21 +1,20 @@
-//! Redfish: the fence agent for BMCs with that interface, with the options, actions, output and exit codes
-//! of `fence_redfish`.
+//! Fence agent for Redfish BMCs, with the options, actions, output and exit codes of `fence_redfish`.
 //!
-//! Layers, innermost first: what the BMC's resources mean (`system`, pure); requests over HTTPS (`client`);
-//! the device that the fence agent switches (`bmc`).
+//! Layers, innermost first: interpretation of the BMC's resources (`system`, pure); HTTPS requests
+//! (`client`); the power device (`bmc`).
 //!
 //! Invariants:
-//! - the host is off only if the BMC says `Off`, and it is switched off without a shutdown;
-//! - the password is sent to the configured address only, whatever the BMC redirects or refers to;
-//! - each answer has a maximum length.
+//! - the host counts as off only if the BMC reports `Off`, and it is powered off without a shutdown;
+//! - the password is sent only to the configured address, regardless of redirects and links;
+//! - response sizes are bounded.
 //!
 //! Differences from `fence_redfish`:
-//! - of several systems behind one BMC, none is chosen by chance: `systems_uri`, or the plug, has to name it,
-//!   unless only one of them is physical;
-//! - a busy BMC is retried, and a reboot that leaves the host off is not reported as one;
+//! - with several systems behind one BMC, `systems_uri` or the plug must name the target, unless only one
+//!   system is physical;
+//! - a busy BMC is retried, and a reboot that leaves the host off is not reported as a reboot;
 //! - a self-signed certificate is only accepted with `ssl_insecure`, even if this system trusts it;
 //! - `ssl_insecure=0` means that the certificate is verified;
-//! - a BMC that does not allow basic authentication gets a session, which ends with the agent.
+//! - a BMC without basic authentication gets a session, which is closed when the agent exits.
 //!
 //! Reference: Redfish Specification (DSP0266), cited below as "DSP0266".
 

@@ -85,7 +85,7 @@ const OWN: [Spec; 10] = [
     ),
 ];
 
-/// What has to be known to reach the system.
+/// Connection settings for the system.
 #[derive(Debug)]
 pub(crate) struct Options {
     /// The BMC's address.
@@ -94,13 +94,13 @@ pub(crate) struct Options {
     pub(crate) username: String,
     /// Whether any certificate is accepted.
     pub(crate) insecure: bool,
-    /// Where Redfish begins.
+    /// The Redfish service root.
     pub(crate) root: String,
     /// The system, if it is configured.
     pub(crate) system: Option<String>,
-    /// Which one to choose otherwise.
+    /// Selects the system if `system` is not set.
     pub(crate) plug: Option<String>,
-    /// The plug is not just the node's name, so it has to be the system's.
+    /// The plug differs from the node name, so it must name the system.
     pub(crate) is_mapped: bool,
 }
 

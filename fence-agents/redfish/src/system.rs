@@ -1,11 +1,11 @@
-//! What the resources of a BMC mean.
+//! Interprets a BMC's Redfish resources.
 
 use fence_agents_power::{Command, Power};
 use serde_json::Value;
 
 use crate::error::Error;
 
-/// The most systems that an error names, and that are read to find the host among them.
+/// Maximum number of systems listed in an error or read to find the host.
 const NAMED_MAX: usize = 8;
 
 /// The URI in a reference to another resource.
@@ -19,13 +19,13 @@ fn members(systems: &Value) -> Vec<&str> {
     members.filter_map(|member| member["@odata.id"].as_str()).collect()
 }
 
-/// A long list comes in parts.
+/// Whether the collection is complete, i.e. not paginated.
 fn is_whole(systems: &Value) -> bool {
     systems["Members@odata.nextLink"].is_null()
 }
 
-/// The host, if all other systems say that they are only a part of it: OpenBMC also lists the hypervisor.
-/// `get` reads a system.
+/// The only physical system, if all others are parts of it; OpenBMC also lists the hypervisor. `get` reads a
+/// system.
 pub(crate) fn only_physical(
     systems: &Value,
     mut get: impl FnMut(&str) -> Result<Value, Error>,
@@ -52,8 +52,8 @@ pub(crate) fn uuid(system: &Value) -> Option<String> {
     system["UUID"].as_str().filter(is_uuid).map(str::to_ascii_lowercase)
 }
 
-/// The URI of the system to fence: the one that `plug` names, or the only one. If the plug is mapped,
-/// nothing but that will do: the only one left may be the neighbour of a blade that is gone.
+/// The URI of the system to fence: the one that `plug` names, or the only one. A mapped plug must match,
+/// because the only remaining system may be the neighbour of a removed blade.
 pub(crate) fn choose(
     systems: &Value,
     plug: Option<&str>,
@@ -87,7 +87,7 @@ pub(crate) fn power(system: &Value) -> Result<Power, Error> {
     }
 }
 
-/// Where a system takes a command, and by which name.
+/// The reset action's URI and reset type for a command.
 pub(crate) fn reset<'a>(
     uri: &str,
     system: &'a Value,

@@ -12,7 +12,7 @@ use bmc::{Bmc, Fault};
 /// Where the tests unpack the package fence-agents.
 const DEBIAN: &str = "/var/cache/systole-tests/fence-agents/usr";
 
-/// Runs the agent; exit code, output and error output.
+/// Runs the agent and returns its exit code, stdout and stderr.
 fn run(input: &str, trusted: &str) -> (i32, String, String) {
     let mut agent = Command::new(env!("CARGO_BIN_EXE_fence_systole_redfish"));
     call(agent.env("SSL_CERT_FILE", trusted), input)
@@ -70,7 +70,7 @@ fn of_several_systems_only_the_one_that_is_named_is_fenced() {
     assert_eq!(agent(&bmc, "action=monitor\n").0, 0, "the BMC answers, whichever is meant");
     assert_eq!(agent(&bmc, "action=off\nplug=2\n").0, 0);
     assert_eq!(agent(&bmc, "action=on\nplug=node1\nsystems_uri=/redfish/v1/Systems/1\n").0, 0);
-    // A blade that is gone does not have its neighbour fenced.
+    // A removed blade must not cause its neighbour to be fenced.
     bmc.state().systems = vec!["2"];
     fails(&bmc, "action=off\nplug=1\nnodename=node1\n", "not clear which system");
     assert_eq!(bmc.state().commands, ["2 ForceOff", "1 On"]);
@@ -172,7 +172,7 @@ fn a_reboot_that_leaves_the_host_off_is_not_reported_as_one() {
     let (reboot, reason) =
         ("action=reboot\npower_timeout=0.3\n", "is off, but could not be powered on");
     fails(&bmc, reboot, reason);
-    // For a cluster, the exit code says whether the node is fenced.
+    // When run by a cluster, the exit code reports whether the node is fenced.
     let mut under_cluster = Command::new(env!("CARGO_BIN_EXE_fence_systole_redfish"));
     under_cluster.env("PCMK_service", "pacemaker-fenced");
     let login =

@@ -22,17 +22,17 @@ use crate::watcher::is_delivered;
 /// is installed.
 pub const NAMES: &[&str] = &["fence_sbd", "fence_systole_sbd"];
 
-/// What `crmsh` and older configurations call such an agent.
+/// The name used by `crmsh` and older configurations.
 pub const OLD_NAME: &str = "external/sbd";
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;
-/// `status` of a node that is to be off.
+/// Exit code of `status` for a node that has been told to power off.
 const STATUS_OFF: i32 = 2;
-/// The longest input.
+/// Maximum size of standard input.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
-/// An option: its names, the short one on the command line, and what it is for.
+/// An option: its names, short flag and description.
 struct Known<'a> {
     names: &'a [&'static str],
     short: &'static str,
@@ -68,7 +68,7 @@ const OPTIONS: [Known<'static>; 5] = [
     },
 ];
 
-/// Options of `fence_sbd` that have no effect, because there is nothing here that they could change.
+/// Options of `fence_sbd` that are accepted but do not apply to this agent.
 const IDLE: [&str; 16] = [
     "debug",
     "debug_file",
@@ -97,16 +97,16 @@ const SWITCHES: [(&str, &str); 5] = [
     ("--version", "-V"),
 ];
 
-/// Set for the process that does the work.
+/// Environment variable that marks the worker process.
 const WORKER: &str = "SYSTOLE_SBD_WORKER";
 
 type Options = BTreeMap<&'static str, String>;
 
-/// Runs the agent like [`run`], but in a process of its own. A process that waits for a disk which hangs
-/// does not end before the disk answers, so nobody would learn its result.
+/// Like [`run`], but in a child process. A process blocked on a hung disk cannot exit, so its result would
+/// never be reported.
 pub fn run_apart(name: &str, args: &[String]) -> i32 {
     if std::env::var_os(WORKER).is_some() {
-        // Nobody would learn the result of a fence that begins later.
+        // Die with the parent, because the result of a later fence would never be reported.
         let _ = set_pdeathsig(Signal::SIGKILL);
         let code = run(name, args);
         let end = [0, u8::try_from(code).unwrap_or(1)];
@@ -129,12 +129,12 @@ pub fn run_apart(name: &str, args: &[String]) -> i32 {
     code.map_or(FAILURE, i32::from)
 }
 
-/// Passes on what the worker writes. Returns its exit code, which follows a zero.
+/// Relays the worker's output and returns its exit code, which follows a NUL byte.
 fn relay(from: impl Read, mut to: impl Write) -> Option<u8> {
     let (mut from, mut text, mut code) = (BufReader::new(from), Vec::new(), [0]);
     let _ = from.read_until(0, &mut text);
     let is_done = text.pop_if(|last| *last == 0).is_some();
-    // It is not an error if the reader has gone away.
+    // Ignore a closed pipe.
     let _ = to.write_all(&text).and_then(|()| to.flush());
     (is_done && from.read_exact(&mut code).is_ok()).then_some(code[0])
 }
@@ -169,7 +169,7 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match SWITCHES.iter().find(|(long, short)| arg == long || arg == short) {
-            // They ask what this is and can do.
+            // Both options are answered with the metadata.
             Some(("--help" | "--version", _)) => {
                 return Ok(vec![("action".to_owned(), "metadata".to_owned())]);
             }
@@ -204,8 +204,8 @@ fn options(name: &str, given: &[(String, String)]) -> Result<Options, String> {
     for (option, _) in given.iter().filter(|(option, _)| !is_known(option)) {
         eprintln!("{name}: there is no option {option}: it has no effect");
     }
-    // The name that comes first in the table takes precedence: `nodename` is there in any case, and
-    // `port` may have been mapped.
+    // The first name in the table takes precedence: `nodename` is always present, and `port` may have been
+    // mapped.
     let value = |known: &Known<'static>| {
         let of = |name: &&str| given.iter().rev().find(|(option, _)| option == name);
         Some((known.names[0], known.names.iter().find_map(of)?.1.clone()))
@@ -256,7 +256,7 @@ fn is_true(value: &str) -> bool {
     ["1", "on", "true", "y", "yes"].iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
-/// Actions that only read.
+/// Executes the read-only actions.
 fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, String> {
     let found = on_each(disks, |path| Disk::open(path)?.slots());
     let (mut slots, mut reasons) = (Vec::<(String, Mail)>::new(), Vec::new());
@@ -270,7 +270,7 @@ fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, Strin
         return Err(format!("most disks cannot be read: {}", reasons.join("; ")));
     }
     reasons.iter().for_each(|reason| eprintln!("{reason}"));
-    // A message that has been written to some disks only counts as well.
+    // A message that is on only some disks also counts.
     slots.sort_by_key(|(node, mail)| (node.to_ascii_lowercase(), !mail.message.is_fatal()));
     slots.dedup_by(|a, b| same_node(&a.0, &b.0));
     let state = |mail: &Mail| if mail.message.is_fatal() { "off" } else { "on" };
@@ -291,7 +291,7 @@ fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, Strin
     Ok(SUCCESS)
 }
 
-/// Prints a line. It is not an error if the reader has gone away.
+/// Prints a line, ignoring a closed pipe.
 fn print(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

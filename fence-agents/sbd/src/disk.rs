@@ -1,4 +1,4 @@
-//! The I/O of one disk. Any of it may hang for as long as the storage does.
+//! I/O on one disk. Any call may block for as long as the storage hangs.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,7 +15,7 @@ use crate::layout::{
 
 /// The size and alignment of reads: a multiple of any sector size.
 const PAGE: usize = 4096;
-/// How often a node tries to get a slot that another one takes at the same time.
+/// Attempts to claim a slot when racing with another node.
 const CLAIMS_MAX: usize = 10;
 
 /// Why a disk cannot be used.
@@ -24,10 +24,10 @@ pub enum Error {
     /// An I/O error.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// It has no valid header.
+    /// The disk has no valid header.
     #[error("{0}")]
     Invalid(#[from] Invalid),
-    /// It is neither a disk nor a file.
+    /// The path is neither a block device nor a file.
     #[error("it is not a block device")]
     NotADisk,
     /// The node has no slot.
@@ -36,18 +36,18 @@ pub enum Error {
     /// All slots are taken.
     #[error("it has no free slot: initialize it again while no node uses it")]
     Full,
-    /// Something else was read than was written.
+    /// The data read back differs from the data written.
     #[error("what was written could not be read back")]
     NotWritten,
-    /// Somebody has initialized it again.
+    /// The disk was reinitialized.
     #[error("its header or the slot of this node has changed: restart all nodes that watch it")]
     Changed,
-    /// Its users have not agreed on one set of times.
+    /// The disks have different timeouts.
     #[error("it is initialized with other timeouts than the first disk")]
     OtherTimeouts,
 }
 
-/// Memory for direct I/O.
+/// An aligned buffer for direct I/O.
 #[repr(align(4096))]
 struct Page([u8; PAGE]);
 
@@ -56,11 +56,11 @@ pub struct Disk {
     file: File,
     header: Header,
     page: Box<Page>,
-    /// Where the content of `page` comes from.
+    /// The disk offset of the data in `page`.
     page_at: Option<u64>,
 }
 
-/// Opens it past the cache of the kernel, which other hosts do not see.
+/// Opens the disk with direct I/O, bypassing the page cache, which other hosts cannot see.
 fn open(path: &Path) -> Result<File, Error> {
     let kind = fs::metadata(path)?.file_type();
     if !kind.is_block_device() && !kind.is_file() {
@@ -71,24 +71,24 @@ fn open(path: &Path) -> Result<File, Error> {
     Ok(options.open(path)?)
 }
 
-/// The size of the sectors of a disk. A file, which is good for a trial only, has none.
+/// The disk's sector size. A regular file, which is only suitable for testing, has none.
 fn sector_bytes(file: &File) -> Result<u32, Error> {
     let meta = file.metadata()?;
     if meta.is_file() {
         return Ok(512);
     }
     let device = format!("/sys/dev/block/{}:{}", major(meta.rdev()), minor(meta.rdev()));
-    // What belongs to a partition is said of its disk.
+    // For a partition, the value is in the parent disk's directory.
     let places = ["queue", "../queue"].map(|queue| format!("{device}/{queue}/logical_block_size"));
     let text = fs::read_to_string(&places[0]).or_else(|_| fs::read_to_string(&places[1]))?;
     text.trim().parse().map_err(|_| Error::Io(io::ErrorKind::InvalidData.into()))
 }
 
 impl Disk {
-    /// Opens a disk that has been initialized.
+    /// Opens an initialized disk.
     ///
     /// # Errors
-    /// If it cannot be read, or has no header.
+    /// If the disk cannot be read or has no header.
     pub fn open(path: &Path) -> Result<Disk, Error> {
         let file = open(path)?;
         let mut page = Box::new(Page([0; PAGE]));
@@ -97,10 +97,10 @@ impl Disk {
         Ok(Disk { file, header, page, page_at: None })
     }
 
-    /// Initializes a disk. Everything on its first megabyte (512 bytes a sector) is lost.
+    /// Initializes a disk, overwriting its first megabyte (with 512-byte sectors).
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the disk cannot be written.
     pub fn create(path: &Path, timeouts: Timeouts) -> Result<Disk, Error> {
         let file = open(path)?;
         let mut uuid = [0; 16];
@@ -111,7 +111,7 @@ impl Disk {
         let sector_bytes = sector_bytes(&file)?;
         let header = Header { minor: 1, slots: SLOTS, sector_bytes, timeouts, uuid };
         let mut disk = Disk { file, header, page: Box::new(Page([0; PAGE])), page_at: None };
-        // The header comes last: without it, nobody uses a disk whose slots are not there yet.
+        // Write the header last, so that the disk is not used before its slots exist.
         let end = u64::from(sector_bytes) * (1 + 2 * u64::from(SLOTS));
         for at in (0..end).step_by(PAGE) {
             let length = usize::try_from(end - at).unwrap_or(PAGE).min(PAGE);
@@ -126,10 +126,10 @@ impl Disk {
         &self.header
     }
 
-    /// All slots that are in use: number, node, message.
+    /// All slots in use: number, node and message.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the disk cannot be read.
     pub fn slots(&mut self) -> Result<Vec<(u8, String, Mail)>, Error> {
         self.page_at = None;
         let mut found = Vec::new();
@@ -141,20 +141,20 @@ impl Disk {
         Ok(found)
     }
 
-    /// The slot of a node.
+    /// Finds a node's slot.
     ///
     /// # Errors
-    /// If it has none, or the disk cannot be read.
+    /// If the node has no slot or the disk cannot be read.
     pub fn find(&mut self, node: &str) -> Result<u8, Error> {
         let slot = self.slots()?.into_iter().find(|slot| same_node(&slot.1, node));
         slot.map(|slot| slot.0).ok_or_else(|| Error::NoSlot(node.to_owned()))
     }
 
-    /// The slot of a node, which gets one if necessary. That takes `allocate_s`: another node may
-    /// write to the same slot at the same time.
+    /// Finds or allocates a node's slot. Allocation takes `allocate_s`, to detect a race with another node
+    /// for the same slot.
     ///
     /// # Errors
-    /// If there is no slot left, or the disk cannot be read and written.
+    /// If no slot is free or disk I/O fails.
     pub fn claim(&mut self, node: &str) -> Result<u8, Error> {
         for _ in 0..CLAIMS_MAX {
             match self.find(node) {
@@ -170,11 +170,11 @@ impl Disk {
         Err(Error::Full)
     }
 
-    /// The message in a slot, after a look whether the disk is still the same one, and the slot that of
-    /// this node.
+    /// Reads a slot's message after verifying that the disk is unchanged and the slot still belongs to
+    /// `node`.
     ///
     /// # Errors
-    /// If it is not, or it cannot be read.
+    /// If verification or the read fails.
     pub fn check(&mut self, slot: u8, node: &str) -> Result<Mail, Error> {
         self.page_at = None;
         let header = Header::decode(self.read(0)?)?;
@@ -185,24 +185,24 @@ impl Disk {
         Ok(Mail::decode(self.read(2 + 2 * u64::from(slot))?))
     }
 
-    /// The message in a slot.
+    /// Reads a slot's message.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the disk cannot be read.
     pub fn mail(&mut self, slot: u8) -> Result<Mail, Error> {
         self.page_at = None;
         Ok(Mail::decode(self.read(2 + 2 * u64::from(slot))?))
     }
 
-    /// Replaces the message in a slot.
+    /// Replaces a slot's message.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the disk cannot be written.
     pub fn put(&mut self, slot: u8, mail: &Mail) -> Result<(), Error> {
         self.write(2 + 2 * u64::from(slot), &mail.encode())
     }
 
-    /// One sector, from the page that was read last if it is there.
+    /// Reads one sector, from the cached page if possible.
     fn read(&mut self, sector: u64) -> Result<&[u8], Error> {
         let size = u64::from(self.header.sector_bytes);
         let (at, page) = (sector * size, PAGE as u64);

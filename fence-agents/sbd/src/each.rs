@@ -1,4 +1,4 @@
-//! The same work on each disk, with a time limit.
+//! Runs an operation on all disks in parallel, with a timeout.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::disk::Error;
 
 /// The maximum number of disks, as with `sbd`.
 pub const DISKS_MAX: usize = 3;
-/// How long the work on a disk may take.
+/// Timeout per disk.
 const WORK_MAX: Duration = Duration::from_secs(10);
 
 /// The disks in a list, as in `SBD_DEVICE` and in the options of the fence agent.
@@ -30,8 +30,7 @@ pub fn configured_disks() -> Result<Vec<PathBuf>, text_files::Error> {
     Ok(disks_named(environment.get("SBD_DEVICE").unwrap_or_default()))
 }
 
-/// Does some work on all disks at once. One that hangs costs no more than the time limit. The results
-/// are in the order of the disks.
+/// Runs `work` on all disks in parallel. A hung disk costs at most the timeout. Results are in disk order.
 pub fn on_each<T: Send + 'static>(
     disks: &[PathBuf],
     work: impl Fn(&Path) -> Result<T, Error> + Send + Sync + 'static,
@@ -39,7 +38,7 @@ pub fn on_each<T: Send + 'static>(
     on_enough(disks.len(), disks, work)
 }
 
-/// Like [`on_each`], but does not wait for the others once so many disks have succeeded.
+/// Like [`on_each`], but returns as soon as enough disks have succeeded.
 pub fn on_enough<T: Send + 'static>(
     enough: usize,
     disks: &[PathBuf],
@@ -51,10 +50,10 @@ pub fn on_enough<T: Send + 'static>(
         let (work, done) = (Arc::clone(&work), done.clone());
         let call = move || {
             let result = work(&path).map_err(|error| error.to_string());
-            // Nobody waits any longer if it took too long.
+            // The receiver is gone after a timeout.
             let _ = done.send((at, result));
         };
-        // The others may still work.
+        // Ignore a failed spawn; the other disks may still work.
         let _ = thread::Builder::new().name("sbd-disk".to_owned()).spawn(call);
     }
     drop(done);

@@ -1,8 +1,8 @@
-//! The layout of a disk: a header in the first sector, then two sectors for each slot, with the name
-//! of its node and with the last message to it.
+//! The on-disk layout: a header in the first sector, then two sectors per slot, holding the node name and the
+//! last message to that node.
 //!
-//! A message uses the first 65 bytes of its sector. What follows is our own addition, which others
-//! neither read nor need: the sender's ticket, and the receipt of a host that is about to end.
+//! A message uses the first 65 bytes of its sector. The rest is a Systole extension that other
+//! implementations ignore: the sender's ticket, and a receipt from a host that is about to self-fence.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,25 +11,25 @@ const MAGIC: &[u8; 8] = b"SBD_SBD_";
 const VERSION: u8 = 2;
 /// The number of slots that `create` makes.
 pub(crate) const SLOTS: u8 = 255;
-/// The longest name of a node on a disk.
+/// Maximum length of a node name on disk.
 const NAME_BYTES_MAX: usize = 63;
-/// The place and the mark of our addition to a message.
+/// Offset and magic of the Systole extension in a message sector.
 const RECEIPT_AT: usize = 128;
 const RECEIPT_MARK: &[u8; 8] = b"SYSTOLE1";
 
 /// The part of a sector that is used, whatever its size.
 pub(crate) type Sector = [u8; 512];
 
-/// The times that all users of a disk agree on, in seconds.
+/// The timeouts shared by all users of a disk, in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// After what time without food the watchdog of a host resets it.
+    /// The watchdog timeout.
     pub watchdog_s: u32,
-    /// How long a node waits to see whether another one has taken the same slot.
+    /// How long a node waits to detect a race for the same slot.
     pub allocate_s: u32,
-    /// How often a node looks for messages at least.
+    /// Maximum interval between checks for messages.
     pub loop_s: u32,
-    /// After what time a message has taken effect.
+    /// Time after which a message is guaranteed to have taken effect.
     pub msgwait_s: u32,
 }
 
@@ -40,13 +40,13 @@ impl Default for Timeouts {
 }
 
 impl Timeouts {
-    /// How long after it was written a message has taken effect.
+    /// Time from writing a message until it is guaranteed to have taken effect.
     pub fn msgwait(&self) -> Duration {
         Duration::from_secs(self.msgwait_s.into())
     }
 
-    /// How long a node that has missed a message may go on feeding its watchdog, and still be reset before
-    /// the sender stops waiting.
+    /// How long a node that missed a message may keep feeding its watchdog and still be reset before the
+    /// sender stops waiting.
     pub fn leeway(&self) -> Duration {
         Duration::from_secs(self.msgwait_s.saturating_sub(self.watchdog_s).into())
     }
@@ -61,7 +61,6 @@ pub struct Header {
     pub slots: u8,
     /// The size of a sector in bytes.
     pub sector_bytes: u32,
-    /// The times in force.
     pub timeouts: Timeouts,
     /// The identifier of this disk.
     pub uuid: [u8; 16],
@@ -70,13 +69,13 @@ pub struct Header {
 /// Why a sector is not a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// Something else is there.
+    /// Wrong magic number.
     #[error("it is not initialized for SBD: run 'systole sbd -d DISK create'")]
     Magic,
-    /// Another layout.
+    /// Unsupported layout version.
     #[error("its layout has version {0}, and only version 2 is known")]
     Version(u8),
-    /// A size that no disk has.
+    /// Invalid sector size.
     #[error("its header says that a sector has {0} bytes")]
     SectorSize(u32),
 }
@@ -91,10 +90,10 @@ fn byte(sector: &[u8], at: usize) -> u8 {
 }
 
 impl Header {
-    /// Reads the first sector of a disk.
+    /// Parses a disk's first sector.
     ///
     /// # Errors
-    /// If it has no header of a known version.
+    /// If it is not a header of a known version.
     pub fn decode(sector: &[u8]) -> Result<Header, Invalid> {
         if !sector.starts_with(MAGIC) {
             return Err(Invalid::Magic);
@@ -135,7 +134,7 @@ impl Header {
     }
 }
 
-/// What a message says.
+/// The message type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Message {
     /// There is no message.
@@ -147,11 +146,11 @@ pub enum Message {
     Reset,
     /// Switch the host off.
     Off,
-    /// Stop watching.
+    /// Stop monitoring the disks.
     Exit,
     /// Have the kernel write a dump.
     Crashdump,
-    /// Anything else, perhaps a sector that was written in part.
+    /// An unknown code, possibly from a torn write.
     Unknown(u8),
 }
 
@@ -182,7 +181,7 @@ impl Message {
         }
     }
 
-    /// Whether the host ends if it reads this.
+    /// Whether this message makes the host self-fence.
     pub fn is_fatal(self) -> bool {
         matches!(self, Message::Reset | Message::Off | Message::Crashdump)
     }
@@ -198,19 +197,18 @@ impl fmt::Display for Message {
 /// The second sector of a slot: the last message to its node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mail {
-    /// What it says.
     pub message: Message,
-    /// The node that has sent it.
+    /// The sending node.
     pub from: String,
-    /// The number by which its sender recognizes the receipt; 0 if it does not look for one.
+    /// A nonce by which the sender recognizes the receipt; 0 if it expects none.
     pub ticket: u64,
-    /// The receipt: the host ends within this many milliseconds. 0 if there is none.
+    /// The receipt: the host will be down within this many milliseconds; 0 if there is no receipt.
     pub ends_within_ms: u32,
 }
 
 impl Mail {
-    /// What takes its place once it has had its effect: its ticket tells the sender, and the node
-    /// itself if a copy turns up.
+    /// The tombstone that replaces a message after it has taken effect. Its ticket informs the sender, and
+    /// lets the node recognize stale copies.
     pub fn removed(self) -> Mail {
         Mail { message: Message::Clear, ends_within_ms: 0, ..self }
     }
@@ -253,7 +251,7 @@ pub(crate) fn slot_of(name: &str) -> Sector {
     sector
 }
 
-/// Whether two names on a disk mean the same node. Long ones are cut off there.
+/// Whether two on-disk names refer to the same node. Long names are truncated on disk.
 pub fn same_node(a: &str, b: &str) -> bool {
     let cut = |name: &str| name.as_bytes()[..name.len().min(NAME_BYTES_MAX)].to_ascii_lowercase();
     cut(a) == cut(b)

@@ -1,17 +1,17 @@
-//! Fencing by messages on shared disks, with the layout and the rules of `sbd`.
+//! Fencing through messages on shared disks, compatible with `sbd`.
 //!
-//! Each node has a slot on one to three disks. A node that is to be fenced finds a message there and
-//! resets its host. If it cannot read its disks any more, its watchdog does that. So once the message
-//! is on a majority of the disks, the sender only has to wait.
+//! Each node has a slot on one to three disks. A node to be fenced finds a message in its slot and resets its
+//! host. If it can no longer read its disks, its watchdog resets it. Once the message is on a majority of the
+//! disks, the sender therefore only has to wait.
 //!
-//! [`Header`], [`Mail`] and the [`Watcher`] are pure. [`Disk`] does the I/O, which may hang: whoever
-//! uses it has a thread for each disk. [`send`] delivers a message, and [`run`] is the fence agent.
+//! [`Header`], [`Mail`] and the [`Watcher`] are pure. [`Disk`] does the I/O, which may hang, so callers use
+//! one thread per disk. [`send`] delivers a message, and [`run`] is the fence agent.
 //!
 //! Invariants:
-//! - a message that a majority of the disks holds is read, or the host is reset in time;
-//! - nothing that is read from a disk causes a panic.
+//! - a message on a majority of the disks is read, or the host is reset in time;
+//! - no disk contents can cause a panic.
 //!
-//! Reference: sbd(8); the layout is that of header version 2.
+//! Reference: sbd(8); the layout is header version 2.
 
 #![forbid(unsafe_code)]
 

@@ -11,22 +11,22 @@ use crate::each::on_each;
 use crate::layout::{Mail, Message};
 use crate::watcher::is_delivered;
 
-/// How long it may take to write a message to most of the disks.
+/// Timeout for writing a message to a majority of the disks.
 const WRITE_MAX: Duration = Duration::from_secs(10);
-/// How often the sender looks for a receipt.
+/// Polling interval for the receipt.
 const RECEIPT_LOOKED_FOR: Duration = Duration::from_millis(50);
-/// How long a message that has vanished is written again. Whoever removes or replaces an earlier one at
-/// the same time does not notice it.
+/// How long a vanished message is rewritten. A concurrent writer that clears or replaces an earlier message
+/// can overwrite it unknowingly.
 const CONTESTED_FOR: Duration = Duration::from_millis(1250);
 
 /// How a message has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// It needs no time to do so.
+    /// The message takes effect immediately.
     Written,
-    /// The target had to end within the time that all users of the disks have agreed on.
+    /// `msgwait` has passed, so the target must be down.
     Waited,
-    /// The target has read it and said when it ends at the latest.
+    /// The target read the message and confirmed a deadline for going down.
     Confirmed,
 }
 
@@ -34,29 +34,29 @@ pub enum Delivery {
 #[derive(Debug, thiserror::Error)]
 #[error("the message is on {written} of {disks} disks, which is not a majority: {}", .reasons.join("; "))]
 pub struct Failure {
-    /// On how many disks it is.
+    /// Number of disks that have the message.
     pub written: usize,
-    /// On how many it should be.
+    /// Total number of disks.
     pub disks: usize,
-    /// What has gone wrong, for each of the others.
+    /// The error for each of the other disks.
     pub reasons: Vec<String>,
 }
 
 enum Report {
-    /// It is on a disk, whose users have agreed on this time.
+    /// The message is on this disk, which has this `msgwait`.
     Written(usize, Duration),
-    /// It has been overwritten there.
+    /// The message was overwritten on this disk.
     Gone(usize),
-    /// The target ends within this time.
+    /// The target will be down within this time.
     Ends(Duration),
     Failed(usize, String),
 }
 
-/// Writes a message to the slot of `to` on all disks. Returns when most of them have it, and if it is
-/// to end the host, once that has happened.
+/// Writes a message to the slot of `to` on all disks. Returns once a majority has it, or for a fatal message,
+/// once the host is down.
 ///
 /// # Errors
-/// If it could not be written to a majority of the disks.
+/// If the message could not be written to a majority of the disks.
 pub fn send(
     disks: &[PathBuf],
     to: &str,
@@ -64,7 +64,7 @@ pub fn send(
     from: &str,
 ) -> Result<Delivery, Failure> {
     let mut ticket = [0; 8];
-    // Only old receipts have to differ, and they are overwritten as well.
+    // Ignore errors: the ticket only has to differ from old receipts, which are overwritten anyway.
     let _ = getrandom::fill(&mut ticket);
     let ticket = if message.is_fatal() { u64::from_be_bytes(ticket) | 1 } else { 0 };
     let mail = Mail { message, from: from.to_owned(), ticket, ends_within_ms: 0 };
@@ -72,7 +72,7 @@ pub fn send(
     for (disk, path) in disks.iter().enumerate() {
         let (path, to, mail, reports) =
             (path.clone(), to.to_owned(), mail.clone(), reports.clone());
-        // A disk that hangs holds up its own thread only.
+        // A hung disk blocks only its own thread.
         let work = move || {
             let report = |report| _ = reports.send(report);
             if let Err(error) = deliver(disk, &path, &to, &mail, report) {
@@ -86,7 +86,7 @@ pub fn send(
     let mut written = BTreeSet::new();
     let result = wait(&reported, disks.len(), message, &mut written);
     if result.is_err() && message.is_fatal() {
-        // The target may find it much later, and would end for nothing.
+        // Withdraw the message, or the target might find it much later and self-fence needlessly.
         let written: Vec<_> = written.into_iter().map(|disk| disks[disk].clone()).collect();
         let to = to.to_owned();
         on_each(&written, move |path| take_back(path, &to, ticket));
@@ -100,7 +100,7 @@ fn take_back(path: &Path, to: &str, ticket: u64) -> Result<(), Error> {
     if disk.mail(slot)?.ticket == ticket { disk.put(slot, &Mail::default()) } else { Ok(()) }
 }
 
-/// Writes to one disk, and looks for the receipt until nobody waits for it.
+/// Writes to one disk and polls for the receipt until the sender stops waiting.
 fn deliver(
     number: usize,
     path: &Path,
@@ -113,7 +113,7 @@ fn deliver(
     let msgwait = disk.header().timeouts.msgwait();
     disk.put(slot, mail)?;
     if !mail.message.is_fatal() {
-        // The target removes it, perhaps already.
+        // The target clears the message, and may already have done so.
         report(Report::Written(number, msgwait));
         return Ok(());
     }
@@ -128,7 +128,7 @@ fn deliver(
             return Ok(());
         }
         if found.message.is_fatal() {
-            // That of another node does as well.
+            // Another node's message has the same effect.
             if until.is_none() {
                 until = Some(Instant::now() + msgwait);
                 report(Report::Written(number, msgwait));
@@ -145,7 +145,7 @@ fn deliver(
     Ok(())
 }
 
-/// Waits for the effect. `written` are the disks that have the message.
+/// Waits for the message to take effect. `written` lists the disks that have it.
 fn wait(
     reported: &Receiver<Report>,
     disks: usize,
@@ -154,7 +154,7 @@ fn wait(
 ) -> Result<Delivery, Failure> {
     let give_up = Instant::now() + WRITE_MAX;
     let (mut msgwait, mut reasons) = (Duration::ZERO, Vec::new());
-    // When the message has taken effect, and how that is known.
+    // When the message takes effect, and how that is known.
     let mut done: Option<(Instant, Delivery)> = None;
     loop {
         let until = done.map_or(give_up, |(at, _)| at);
@@ -186,7 +186,7 @@ fn wait(
                 written.remove(&disk);
                 reasons.push(reason);
             }
-            // All threads have ended, or it is time.
+            // All threads have exited, or the deadline has passed.
             Err(_) => match done {
                 Some((at, delivery)) => {
                     sleep(at.saturating_duration_since(Instant::now()));

@@ -1,48 +1,47 @@
-//! What a node does about its slots: when it ends its host, and when it may feed the watchdog.
+//! Slot monitoring policy: when a node self-fences, and when it may feed the watchdog.
 //!
-//! A node that reads most of its disks in time finds every message to it, as its sender has written
-//! it to a majority. A node that does not may have missed one. It goes on only if its cluster vouches
-//! for it; otherwise its watchdog resets the host before the sender has done waiting.
+//! A node that reads a majority of its disks in time sees every message, because senders write to a majority.
+//! Otherwise it may have missed one. It then continues only if the cluster vouches for it; if not, its
+//! watchdog resets the host before the sender stops waiting.
 //!
-//! A message may also be left over: from before the host was reset, or on a disk that was away while
-//! the others were cleared, or from a sender that has reached too few disks. Such a message is removed,
-//! and its disk does not count as read before that, so that no other message can be mistaken for it.
+//! A message may also be stale: from before the host was reset, on a disk that was unavailable while the
+//! others were cleared, or from a sender that reached too few disks. Such a message is cleared, and its disk
+//! does not count as read until then, so that no new message can be mistaken for it.
 //!
-//! Times are monotonic, as a [`Duration`] since a moment that the driver chooses.
+//! Times are monotonic [`Duration`]s since an origin chosen by the driver.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::layout::{Mail, Message, Timeouts};
 
-/// How long a read may take, as with `sbd`.
+/// Read timeout, as in `sbd`.
 const READ_MAX: Duration = Duration::from_secs(3);
-/// The shortest time that a node must be able to do without its disks: it looks about once a second.
+/// Minimum time a node must survive without its disks, since it polls about once a second.
 const LEEWAY_MIN: Duration = Duration::from_secs(2);
 
-/// How a node watches its disks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The names of the disks.
     pub disks: Vec<String>,
-    /// After what time without food the watchdog resets the host.
+    /// The watchdog timeout.
     pub watchdog: Duration,
-    /// How long after a read began its result counts.
+    /// How long a read's result stays valid, measured from its start.
     pub counts_for: Duration,
-    /// Whether the node may go on without its disks while the cluster vouches for it.
+    /// Whether the node may continue without its disks while the cluster vouches for it.
     pub survives_on_cluster: bool,
-    /// Whether the node may start although a message says that it was fenced.
+    /// Whether the node may start although its slot shows that it was fenced.
     pub starts_after_fence: bool,
-    /// Whether something may still run that was started before this program. A message from before
-    /// counts then: it has not had its effect.
+    /// Whether resources started before this process may still be running. If so, an earlier message has not
+    /// taken effect and still applies.
     pub continues: bool,
 }
 
 impl Settings {
-    /// The settings for disks with these times.
+    /// Derives the settings for disks with these timeouts.
     ///
     /// # Errors
-    /// If a node that loses its disks could outlive the time that the sender of a message waits.
+    /// If a node that loses its disks could outlive the sender's wait.
     pub fn new(disks: Vec<String>, timeouts: &Timeouts) -> Result<Settings, String> {
         let Timeouts { watchdog_s, loop_s, msgwait_s, .. } = *timeouts;
         let leeway = timeouts.leeway();
@@ -68,66 +67,60 @@ impl Settings {
     }
 }
 
-/// What has become of an attempt to read the slot on a disk.
+/// The result of reading the slot on a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// The present message.
+    /// The current message.
     Mail(Mail),
-    /// An error.
     Failed(String),
 }
 
-/// How the host is to end.
+/// The self-fencing action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fence {
-    /// It starts again.
     Reset,
-    /// It stays off.
     Off,
-    /// Its kernel writes a dump.
     Crashdump,
 }
 
-/// The importance of a line for the log.
+/// Log severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// The host is about to end, or cannot do what it must.
+    /// The host is about to self-fence, or a required action failed.
     Error,
-    /// Somebody should look into it.
+    /// Needs an operator's attention.
     Warning,
-    /// For information.
     Info,
 }
 
-/// What the driver has to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Log this.
     Log(Level, String),
     /// Remove this message on this disk, unless it has been replaced.
     Clear(usize, Mail),
-    /// Likewise, and tell its sender that it has had its effect.
+    /// Like `Clear`, and also notify the sender that the message took effect.
     Obeyed(usize, Mail),
-    /// End this host now. If the sender looks for a receipt, it gets one on this disk, provided that
-    /// the watchdog ends the host should this fail.
+    /// Self-fence now. If the sender expects a receipt, write one to this disk, provided that the watchdog
+    /// resets the host should self-fencing fail.
     End(Fence, usize, Mail),
-    /// Reset this host: its watchdog should have done so by now.
+    /// Reset this host, because the watchdog should already have done so.
     Starved,
-    /// Stop watching in good order.
+    /// Stop monitoring cleanly.
     Leave(String),
-    /// Do not start: the node was fenced, and somebody has to find out why first.
+    /// Do not start: the node was fenced, and an operator must investigate first.
     Refuse(String),
 }
 
 #[derive(Clone, Debug, Default)]
 struct Disk {
-    /// When the last read began that counts.
+    /// Start time of the last valid read.
     read_at: Option<Duration>,
-    /// A message that may be left over, and since when it is known.
+    /// A possibly stale message, and when it was first seen.
     doubt: Option<(Mail, Duration)>,
-    /// Whether the log says that it is lost.
+    /// Whether the disk has been logged as lost.
     is_lost: bool,
-    /// Why the last attempt has failed.
+    /// The last attempt's error.
     error: Option<String>,
 }
 
@@ -136,25 +129,25 @@ struct Disk {
 pub struct Watcher {
     settings: Settings,
     disks: Vec<Disk>,
-    /// The tickets of messages that have had their effect. Their copies may turn up at any time.
+    /// Tickets of messages that have taken effect. Stale copies may appear at any time.
     old: BTreeSet<u64>,
     has_started: bool,
-    /// Whether this host is to end.
+    /// Whether this host is self-fencing.
     ends: bool,
     /// Since when the watchdog must not be fed.
     unfed_since: Option<Duration>,
-    /// Whether the log says that there is no majority.
+    /// Whether the loss of the disk majority has been logged.
     is_cut_off: bool,
     effects: VecDeque<Effect>,
 }
 
-/// Whether reading so many disks is enough to find every message.
+/// Whether reading `good` disks is enough to see every message.
 fn finds_all(good: usize, disks: usize) -> bool {
     // Of two disks, a sender has written to both.
     good > 0 && (disks <= 2 || good > disks / 2)
 }
 
-/// Whether a message that is on so many disks is found by its node.
+/// Whether a message on `written` disks is guaranteed to reach its node.
 pub(crate) fn is_delivered(written: usize, disks: usize) -> bool {
     written > disks / 2
 }
@@ -168,7 +161,7 @@ impl Watcher {
         Watcher { settings, disks, old, has_started, ends, unfed_since, is_cut_off, effects }
     }
 
-    /// Takes in what was seen on a disk, by an attempt that began at this time.
+    /// Handles the result of a read that started at `began`.
     pub fn handle(&mut self, began: Duration, disk: usize, seen: Seen) {
         let Some(state) = self.disks.get_mut(disk) else { return };
         let mail = match seen {
@@ -188,7 +181,7 @@ impl Watcher {
                 return;
             }
         } else if mail.ticket != 0 {
-            // Removed there by this node, perhaps before its daemon was restarted.
+            // This node cleared the message, perhaps before its daemon restarted.
             self.old.insert(mail.ticket);
         }
         let state = &mut self.disks[disk];
@@ -196,7 +189,7 @@ impl Watcher {
         self.read(disk, mail);
     }
 
-    /// A message from before the start has had its effect, as the host was reset.
+    /// Clears a message from before startup, which has taken effect because the host was reset.
     fn dismiss(&mut self, disk: usize, mail: Mail) {
         if mail.message.is_fatal() && !self.settings.starts_after_fence {
             let name = &self.settings.disks[disk];
@@ -212,8 +205,8 @@ impl Watcher {
         self.effects.push_back(Effect::Obeyed(disk, mail));
     }
 
-    /// Whether a message is to be obeyed that is on a disk which was not being read until now. If it was
-    /// delivered, a majority of the disks has it.
+    /// Whether to obey a message on a disk that was unreadable until now. A delivered message is on a
+    /// majority of the disks.
     fn counts(&mut self, now: Duration, disk: usize, mail: &Mail) -> bool {
         let since = match &self.disks[disk].doubt {
             Some((known, since)) if known == mail => *since,
@@ -274,7 +267,7 @@ impl Watcher {
         self.effects.extend([Effect::Log(Level::Error, text), Effect::End(fence, disk, mail)]);
     }
 
-    /// Whether enough disks are read for the node to start. From then on, messages count.
+    /// Whether enough disks are readable for the node to start. From then on, messages are obeyed.
     pub fn start(&mut self, now: Duration) -> bool {
         self.has_started |= self.finds_all(now);
         self.has_started
@@ -289,8 +282,8 @@ impl Watcher {
         finds_all(good, self.disks.len())
     }
 
-    /// Whether the watchdog may be fed. `is_vouched_for` tells that the cluster would let this node
-    /// know if it was to be fenced.
+    /// Whether the watchdog may be fed. `is_vouched_for` means that the cluster would notify this node of a
+    /// pending fence.
     pub fn may_live(&mut self, now: Duration, is_vouched_for: bool) -> bool {
         self.tell_losses(now);
         let finds_all = self.finds_all(now);
@@ -330,7 +323,7 @@ impl Watcher {
 
     fn tell_losses(&mut self, now: Duration) {
         for at in 0..self.disks.len() {
-            // Shortly after the start, a disk may not have been looked at yet.
+            // Shortly after startup, a disk may not have been read yet.
             let is_new = self.disks[at].read_at.is_none() && now < self.settings.counts_for;
             let is_lost = !is_new && !self.is_read(&self.disks[at], now);
             let name = &self.settings.disks[at];
@@ -353,7 +346,7 @@ impl Watcher {
         named.map(move |(name, disk)| (name.as_str(), self.is_read(disk, now)))
     }
 
-    /// Why the disks that cannot be read now have failed.
+    /// The errors of the disks that are currently unreadable.
     pub fn errors(&self, now: Duration) -> Vec<String> {
         let named = self.settings.disks.iter().zip(&self.disks);
         let lost = named.filter(|(_, disk)| !self.is_read(disk, now));
@@ -361,7 +354,6 @@ impl Watcher {
         lost.map(|(name, disk)| format!("{name}: {}", why(disk))).collect()
     }
 
-    /// What the driver has to do next.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -399,7 +391,7 @@ mod tests {
         all.filter(|effect| !matches!(effect, Effect::Log(..))).collect()
     }
 
-    /// Whether a node lives that goes on reading only so many of its disks.
+    /// Whether a node survives when it can read only `read` of its disks.
     fn lives(disks: usize, read: usize, is_vouched_for: bool) -> bool {
         let mut watcher = started(disks);
         (0..read).for_each(|disk| watcher.handle(s(9), disk, Seen::Mail(Mail::default())));
@@ -414,7 +406,7 @@ mod tests {
         assert!(!alone(3, 0) && !alone(3, 1) && alone(3, 2) && alone(3, 3));
     }
 
-    /// For any number of disks, a delivered message is on one that a living node reads.
+    /// For any number of disks, a delivered message is on a disk that a surviving node reads.
     #[test]
     fn whoever_lives_reads_a_disk_with_the_message() {
         for disks in 1..=3 {
@@ -497,11 +489,11 @@ mod tests {
         assert!(!watcher.start(s(0)), "the next message could not be told from this one");
         (0..2).for_each(|disk| watcher.handle(s(1), disk, Seen::Mail(Mail::default())));
         assert!(watcher.start(s(1)));
-        // The third disk needs longer than the node.
+        // The third disk returns after the node has restarted.
         watcher.handle(s(1), 2, Seen::Mail(copy.clone()));
         assert_eq!(actions(&mut watcher), [Effect::Obeyed(2, copy.clone())]);
         assert!(watcher.may_live(s(1), false));
-        // Nor does it if the daemon was restarted before most disks could be read again.
+        // The same holds if the daemon restarted before a majority of the disks was readable again.
         let mut watcher = Watcher::new(Settings { continues: true, ..settings(3) });
         let removed = copy.clone().removed();
         watcher.handle(s(2), 0, Seen::Mail(removed));
@@ -510,7 +502,7 @@ mod tests {
         assert_eq!(actions(&mut watcher), both);
     }
 
-    /// A watcher that reads only so many of three disks from second 9 on, until the last one returns in
+    /// A watcher that can read only `read` of three disks from second 9 on, until the last disk returns in
     /// second 10 with a message.
     fn returned(read: usize) -> Watcher {
         let mut watcher = started(3);
@@ -529,7 +521,7 @@ mod tests {
             assert_eq!(actions(&mut watcher), [Effect::Clear(2, mail(Message::Reset))]);
         }
         assert!(watcher.may_live(s(12), false));
-        // From now on, it is a new one.
+        // From now on, a message counts as new.
         watcher.handle(s(13), 2, Seen::Mail(Mail::default()));
         watcher.handle(s(14), 2, Seen::Mail(mail(Message::Reset)));
         assert!(matches!(actions(&mut watcher)[..], [Effect::End(Fence::Reset, 2, _)]));

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const TIMES: Timeouts = Timeouts { watchdog_s: 5, allocate_s: 0, loop_s: 1, msgwait_s: 1 };
 
-/// A folder with initialized disks, on which `node1` has a slot.
+/// A directory with initialized disks on which `node1` has a slot.
 fn disks(count: usize) -> (TempDir, Vec<PathBuf>) {
     let folder = tempfile::tempdir().unwrap();
     let paths: Vec<PathBuf> = (0..count).map(|n| folder.path().join(n.to_string())).collect();
@@ -62,10 +62,10 @@ fn a_message_needs_a_majority_of_the_disks() {
     paths[1] = folder.path().join("missing-too");
     let failure = send(&paths, "node1", Message::Test, "node2").unwrap_err();
     assert_eq!((failure.written, failure.disks, failure.reasons.len()), (1, 3, 2), "{failure}");
-    // A node that finds it later would end for nothing.
+    // A node that found the message later would self-fence needlessly.
     assert!(send(&paths, "node1", Message::Reset, "node2").is_err());
     assert_eq!(message(&paths[0]), Mail::default());
-    // With two disks, a node goes on if it reads either of them.
+    // With two disks, a node continues if it can read either.
     assert!(send(&paths[..2], "node1", Message::Test, "node2").is_err());
 }
 
@@ -95,7 +95,7 @@ fn a_node_that_says_when_it_ends_is_not_waited_for_any_longer() {
 fn a_message_that_is_removed_by_mistake_is_written_again() {
     let (_folder, paths) = disks(1);
     let path = paths[0].clone();
-    // It was about to remove another one.
+    // Simulates a node that was about to clear an earlier message.
     let node = thread::spawn(move || {
         while message(&path).message != Message::Reset {
             sleep(Duration::from_millis(10));
@@ -122,7 +122,7 @@ fn the_agent_fences_and_tells_the_state() {
     assert_eq!(agent(&["-o", "on", "--port", "node1"]), 0);
     assert_eq!(message(&paths[1]).message, Message::Clear);
     assert_eq!((agent(&["-o", "monitor"]), agent(&["-o", "list"])), (0, 0));
-    // Options without a value leave the next one alone.
+    // A flag does not consume the next argument.
     assert_eq!(agent(&["--verbose", "--action=status", "--plug=node1"]), 0);
     assert_eq!(agent(&["--help", "--plug=node1"]), 0);
     assert_eq!(message(&paths[1]).message, Message::Clear);

@@ -1,10 +1,10 @@
 //! The fence agent, with the options, actions, keys, output and exit codes of `fence_scsi`.
 //!
-//! Some nodes of a cluster may use this agent and others `fence_scsi`. Differences:
-//! - `off` fails if the disk is not reserved and cannot be, as the node can still write then;
-//! - `status` says that a node is off only if none of the disks lets it write;
-//! - `monitor` checks that the disks answer;
-//! - multipath devices, partitions and NVMe namespaces can be named as well.
+//! A cluster may mix this agent and `fence_scsi`. Differences:
+//! - `off` fails if the disk is not and cannot be reserved, because the node could still write;
+//! - `status` reports a node as off only if it cannot write to any disk;
+//! - `monitor` checks that the disks respond;
+//! - multipath devices, partitions and NVMe namespaces are also supported.
 
 mod disks;
 mod keys;
@@ -47,7 +47,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         Action::Help => print(&usage(name, &AGENT)),
         Action::Version => print(&format!("{name} {}", env!("CARGO_PKG_VERSION"))),
         Action::Metadata => print(&metadata(name, &AGENT)),
-        // The disks of one node say nothing about others.
+        // One node's disks do not show which other nodes can be fenced.
         Action::List => print("N/A"),
         Action::ValidateAll => options.check()?,
         Action::Monitor => {
@@ -93,7 +93,7 @@ fn unfence(options: &Options) -> Result<(), String> {
         for (disk, path) in stale {
             disk.remove_own(path, key);
         }
-        // All disks, as two of the names may be paths to the same one.
+        // Re-register on all disks, because two names may be paths to the same disk.
         admissions = admit()?;
     }
     for (disk, admission) in disks.iter().zip(&admissions) {
@@ -102,7 +102,7 @@ fn unfence(options: &Options) -> Result<(), String> {
     Ok(())
 }
 
-/// Does something with each disk. A failure does not spare the others, as a node should lose as much as
+/// Runs an operation on each disk, continuing after failures so that the target loses as much access as
 /// possible.
 fn on_each<T>(
     disks: &[SharedDisk],
@@ -118,7 +118,7 @@ fn on_each<T>(
     if failures.is_empty() { Ok(done) } else { Err(failures.join("; ")) }
 }
 
-/// Prints a line. It is not an error if the reader has gone away.
+/// Prints a line, ignoring a closed pipe.
 fn print(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }

@@ -11,14 +11,14 @@ use crate::request::{Reply, Request};
 use crate::reserve::Disk;
 use crate::scsi::{RESPONSE_BYTES_MAX, Response, encode};
 
-/// How long a busy disk is left alone.
+/// Retry delay for a busy disk.
 const PAUSE: Duration = Duration::from_millis(100);
 const SENSE_BYTES: u8 = 32;
 
 /// The states of a SCSI disk and of an NVMe controller that accept commands.
 const USABLE: [&str; 2] = ["running", "live"];
 
-/// Devices may consist of others, which may do so as well.
+/// Maximum nesting of stacked devices.
 const DEPTH_MAX: u32 = 4;
 
 /// The disks behind a device file: the paths of a multipath device, the disk of a partition, or the
@@ -36,13 +36,13 @@ pub(crate) fn paths(device: &Path) -> Result<Vec<PathBuf>, String> {
     }
 }
 
-/// What the kernel knows about a device.
+/// A device's sysfs directory.
 fn known(device: &Metadata) -> PathBuf {
     let (major, minor) = (libc::major(device.rdev()), libc::minor(device.rdev()));
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }
 
-/// The same for a device in `/sys`.
+/// Like `paths`, for a sysfs directory.
 fn disks(known: &Path, depth: u32) -> Result<Vec<PathBuf>, String> {
     if known.join("partition").exists() {
         return disks(known.parent().unwrap_or(known), depth);
@@ -68,14 +68,14 @@ fn disks(known: &Path, depth: u32) -> Result<Vec<PathBuf>, String> {
 /// An open path to a disk.
 pub(crate) struct Opened {
     file: File,
-    /// Its number, if it is an NVMe namespace.
+    /// The namespace id, for NVMe.
     namespace: Option<u32>,
     timeout: Duration,
 }
 
 impl Opened {
-    /// `timeout` is that of each command. The path is opened for reading only, which is enough for
-    /// root: udev examines a disk again when it was open for writing.
+    /// Opens a path with a per-command `timeout`. It is opened read-only, which suffices for root, because
+    /// udev re-probes a disk that was opened for writing.
     ///
     /// # Errors
     /// If the path does not work.
@@ -86,7 +86,7 @@ impl Opened {
             Ok((file, found))
         };
         let (file, found) = open().map_err(|error: std::io::Error| error.to_string())?;
-        // Commands to a blocked path wait until its transport gives up, whatever their timeout is.
+        // Commands to a blocked path ignore their timeout and wait until the transport fails.
         match std::fs::read_to_string(known(&found).join("device/state")) {
             Ok(state) if !USABLE.contains(&state.trim()) => Err(format!("it is {}", state.trim())),
             _ => Ok(Opened { namespace: kernel::namespace(&file), file, timeout }),
@@ -130,7 +130,7 @@ impl Opened {
     }
 }
 
-/// What the kernel says about a command.
+/// The kernel's result for a command.
 struct Done {
     status: u8,
     /// Bytes of sense data.
@@ -169,7 +169,7 @@ struct Header {
 const SG_IO: libc::c_ulong = 0x2285;
 const TO_DEVICE: libc::c_int = -2;
 const FROM_DEVICE: libc::c_int = -3;
-/// The time of the command was over.
+/// The command timed out.
 const HOST_TIMED_OUT: u16 = 3;
 /// The sense data is valid, which is not an error of the driver.
 const DRIVER_SENSE: u16 = 8;
@@ -228,7 +228,7 @@ fn sg_io(
     })
 }
 
-/// Whether a command was answered, by what the kernel says about the way to the disk.
+/// Checks the host and driver status to see whether the disk answered.
 fn answered(host_status: u16, driver_status: u16) -> Result<(), String> {
     match (host_status, driver_status & !DRIVER_SENSE) {
         (0, 0) => Ok(()),

@@ -1,7 +1,7 @@
-//! How the kernel passes commands to NVMe namespaces (`linux/nvme_ioctl.h`).
+//! NVMe command passthrough (`linux/nvme_ioctl.h`).
 //!
-//! It also has an interface for the reservations of all kinds of disks (`linux/pr.h`). With that, an NVMe
-//! disk always has to keep registrations through a loss of power, which not every one can.
+//! The kernel's generic reservation interface (`linux/pr.h`) is not used, because it always asks an NVMe disk
+//! to persist registrations through power loss, which not every disk supports.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -35,17 +35,17 @@ mod ioctl {
     nix::ioctl_readwrite!(command, b'N', 0x43, super::Passed);
 }
 
-/// The number of the NVMe namespace that a disk is, if it is one.
+/// The disk's NVMe namespace id, if it is an NVMe namespace.
 pub(crate) fn namespace(disk: &File) -> Option<u32> {
     // SAFETY: the descriptor is open, and there is no argument.
     let number = unsafe { ioctl::namespace(disk.as_raw_fd()) };
     number.ok().and_then(|number| u32::try_from(number).ok()).filter(|number| *number > 0)
 }
 
-/// Has an NVMe namespace deal with a request.
+/// Sends a request to an NVMe namespace.
 ///
 /// # Errors
-/// If it was not reached.
+/// If the namespace was not reached.
 pub(crate) fn send(
     disk: &File,
     namespace: u32,
@@ -58,7 +58,7 @@ pub(crate) fn send(
         Ok(nvme::reply(status, &command.data, request))
     };
     match (request, send(true)?) {
-        // Its host identifiers have 64 bits, and it may say so in several ways.
+        // The disk uses 64-bit host identifiers, which it may report with several status codes.
         (
             Request::ReadKeys | Request::ReadReservation,
             Reply::Unsupported | Reply::Conflict | Reply::Failed(_),
@@ -67,7 +67,7 @@ pub(crate) fn send(
     }
 }
 
-/// Passes a command on, and waits for its end. The result is a status of NVMe.
+/// Submits a command and waits for completion. Returns an NVMe status.
 fn pass(disk: &File, namespace: u32, command: &mut Command, timeout: Duration) -> nix::Result<i32> {
     let mut passed = Passed {
         opcode: command.opcode,
@@ -83,7 +83,7 @@ fn pass(disk: &File, namespace: u32, command: &mut Command, timeout: Duration) -
     unsafe { ioctl::command(disk.as_raw_fd(), &raw mut passed) }
 }
 
-/// The status of a command that has reached the disk, without the bits that say whether to repeat it.
+/// The status of a command that reached the disk, without the retry bits.
 fn status(result: nix::Result<i32>) -> Result<u16, String> {
     let unreached = |why: &str| format!("no command reaches it: {why}");
     match result {

@@ -1,21 +1,21 @@
-//! Reservations of NVMe namespaces as bytes ("Reservation Register", "Acquire" and "Report" in the NVMe
-//! Command Set Specification).
+//! Encoding of NVMe reservation commands ("Reservation Register", "Acquire" and "Report" in the NVMe Command
+//! Set Specification).
 //!
-//! A namespace knows hosts by their host identifiers, not by their paths, and has one key for each. So it takes
-//! hosts with the same identifier for one.
+//! A namespace identifies hosts by host identifier, not by path, and has one key per host. It therefore
+//! treats hosts with the same identifier as one.
 
 use crate::request::{Key, Kind, Reply, Request, Reservation};
 
-/// SCSI's numbers of the types, in the order of NVMe's, which begin at 1.
+/// SCSI reservation type codes in the order of the NVMe codes, which start at 1.
 const KINDS: [u8; 6] = [1, 3, 5, 6, 7, 8];
 
-/// The type with this number; one that admits nobody if there is none.
+/// Maps an NVMe reservation type to SCSI; 0 if unknown.
 fn kind(number: u8) -> Kind {
     let at = usize::from(number).checked_sub(1);
     Kind(at.and_then(|at| KINDS.get(at)).copied().unwrap_or(0))
 }
 
-/// The number of a type; 0 if there is none.
+/// Maps a SCSI reservation type to NVMe; 0 if unknown.
 fn number(kind: Kind) -> u32 {
     (1..).zip(KINDS).find(|(_, scsi)| *scsi == kind.0).map_or(0, |(number, _)| number)
 }
@@ -24,7 +24,7 @@ fn number(kind: Kind) -> u32 {
 pub(crate) struct Command {
     pub(crate) opcode: u8,
     pub(crate) words_10_and_11: [u32; 2],
-    /// What is sent along, or room for the response.
+    /// The data to send, or the buffer for the response.
     pub(crate) data: Vec<u8>,
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn encode(request: &Request, is_extended: bool) -> Command {
         },
         Request::Register { key, former, persistent } => {
             let action = if former.is_some() { 2 } else { 0 };
-            // Otherwise it is left as it is.
+            // Without `persistent`, the disk's current setting is kept.
             let persistence = if persistent { 3 << 30 } else { 0 };
             change(REGISTER, persistence | action, former.map_or(0, |former| former.0), key.0)
         }
@@ -62,7 +62,7 @@ pub(crate) fn encode(request: &Request, is_extended: bool) -> Command {
     }
 }
 
-/// What the status of a command, and a report, mean as the response to a request.
+/// Interprets a command's status and report as the reply to a request.
 pub(crate) fn reply(status: u16, report: &[u8], to: &Request) -> Reply {
     const INVALID_OPCODE: u16 = 1;
     const INVALID_FIELD: u16 = 2;
@@ -80,7 +80,7 @@ pub(crate) fn reply(status: u16, report: &[u8], to: &Request) -> Reply {
     }
 }
 
-/// The places of what is in a report.
+/// Field offsets in a report.
 struct Layout {
     header: usize,
     entry: usize,
@@ -92,9 +92,9 @@ const SHORT: Layout = Layout { header: 24, entry: 24, key: 16 };
 /// With host identifiers of 128 bits.
 const EXTENDED: Layout = Layout { header: 64, entry: 64, key: 8 };
 
-/// The layout of a report. Old controllers only know the short one, whatever was asked for.
+/// Detects a report's layout. Old controllers always use the short one, regardless of the request.
 fn layout(report: &[u8]) -> &'static Layout {
-    // The first key is here in a short report, and nothing in an extended one.
+    // This offset holds the first key in a short report and is unused in an extended one.
     let first = SHORT.header + SHORT.key;
     match report.get(first..first + 8) {
         Some(key) if key != [0; 8] => &SHORT,
@@ -102,22 +102,22 @@ fn layout(report: &[u8]) -> &'static Layout {
     }
 }
 
-/// What a report says to a question about keys or the reservation.
+/// Extracts the keys or the reservation from a report.
 fn answer(report: &[u8], to: &Request) -> Reply {
     let Some((kind, registrants)) = read(report, layout(report)) else { return Reply::Damaged };
     if *to == Request::ReadKeys {
         return Reply::Keys(registrants.into_iter().map(|(key, _)| key).collect());
     }
     let holder = registrants.iter().find(|(_, holds)| *holds).map_or(0, |(key, _)| key.0);
-    // With 7 and 8, all hold it.
+    // With types 7 and 8, all registrants hold the reservation.
     let holder = if kind.0 < 7 { holder } else { 0 };
     Reply::Reservation((report[TYPE] != 0).then_some(Reservation { holder, kind }))
 }
 
 const TYPE: usize = 4;
 
-/// The type of the reservation, and each registered key with whether it holds that. A host is there once
-/// for each of its controllers. `None` if the report is incomplete.
+/// The reservation type, and each registered key with whether it holds the reservation. A host appears once
+/// per controller. Returns `None` if the report is incomplete.
 fn read(report: &[u8], layout: &Layout) -> Option<(Kind, Vec<(Key, bool)>)> {
     let count = usize::from(u16::from_le_bytes(report.get(5..7)?.try_into().ok()?));
     let entries = report.get(layout.header..)?.chunks_exact(layout.entry).take(count);

@@ -1,13 +1,13 @@
-//! What is asked of a disk, and what it answers, whatever its protocol is.
+//! Protocol-independent disk requests and replies.
 
 use std::fmt;
 
-/// What a node is registered with.
+/// A node's registration key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key(pub u64);
 
 impl Key {
-    /// Reads hexadecimal digits. Zero is not a key: it stands for none.
+    /// Parses hexadecimal digits. Zero is rejected because it means "no key".
     pub fn parse(text: &str) -> Option<Key> {
         let digits = text.trim();
         let digits = digits.strip_prefix("0x").unwrap_or(digits);
@@ -32,7 +32,7 @@ impl Kind {
     /// Only registered nodes can write; the one that made the reservation holds it.
     pub const REGISTRANTS_WRITE: Kind = Kind(5);
 
-    /// The same for the same nodes, but all of them hold the reservation.
+    /// The "all registrants" variant of this type.
     pub(crate) fn held_by_all(self) -> Kind {
         match self.0 {
             5 | 6 => Kind(self.0 + 2),
@@ -60,21 +60,18 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A reservation, and who holds it.
+/// A reservation and its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reservation {
     /// The holder's key; zero if all registered nodes hold it.
     pub holder: u64,
-    /// Its type.
     pub kind: Kind,
 }
 
 /// A command to a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
-    /// Which keys are registered.
     ReadKeys,
-    /// Whether the disk is reserved.
     ReadReservation,
     /// Register a key: for the path of this command with SCSI, for this host with NVMe.
     Register {
@@ -103,30 +100,27 @@ pub enum Request {
     },
 }
 
-/// What a disk makes of a request.
+/// A disk's reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// It has done it.
     Done,
     /// The registered keys.
     Keys(Vec<Key>),
     /// The reservation, if there is one.
     Reservation(Option<Reservation>),
-    /// Something has happened to the disk or to its reservations since the last request, which has to
-    /// be repeated.
+    /// Unit attention: the disk or its reservations changed since the last request, so the request must be
+    /// repeated.
     News,
-    /// It is busy.
     Busy,
-    /// It takes no commands over this path, for this reason. Another path may work.
+    /// The disk accepts no commands over this path. Another path may work.
     Unavailable(String),
-    /// The sender is not registered, or somebody was faster.
+    /// The sender is not registered, or lost a race with another node.
     Conflict,
-    /// It knows this host by another key than the one to be registered or replaced.
+    /// The disk knows this host under a key other than the one to register or replace.
     OtherKey,
-    /// It does not know the request.
     Unsupported,
-    /// It has responded with something that is not a response.
+    /// The response is malformed.
     Damaged,
-    /// It has refused, for this reason.
+    /// The disk rejected the request, for this reason.
     Failed(String),
 }

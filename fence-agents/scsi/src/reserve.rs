@@ -1,4 +1,4 @@
-//! How disks are reserved, and nodes cut off from them.
+//! Reserves disks and revokes nodes' access to them.
 
 pub(crate) mod multipath;
 
@@ -8,10 +8,10 @@ use crate::request::{Key, Kind, Reply, Request, Reservation};
 
 /// One path to a disk.
 pub trait Disk {
-    /// Has the disk deal with a request. An error means that the path does not work.
+    /// Sends a request to the disk. An error means that the path does not work.
     fn send(&mut self, request: &Request) -> Result<Reply, String>;
 
-    /// Waits a moment, because the disk is busy.
+    /// Backs off while the disk is busy.
     fn pause(&mut self);
 
     /// Whether each path has a registration of its own, as with SCSI. NVMe has one for the host.
@@ -20,28 +20,28 @@ pub trait Disk {
     }
 }
 
-/// Why something could not be done with a disk.
+/// Why a disk operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Error {
     /// The path does not work.
     #[error("{0}")]
     Path(String),
-    /// The disk knows no persistent reservations.
+    /// The disk does not support persistent reservations.
     #[error("it does not support persistent reservations")]
     Unsupported,
     /// The disk has refused a command.
     #[error("it has refused a command: {0}")]
     Refused(String),
-    /// It has responded with something that is not a response.
+    /// The response is malformed.
     #[error("its response is damaged or too long")]
     Damaged,
-    /// This node has no right to remove others.
+    /// This node is not registered, so it cannot remove others.
     #[error(
         "this node's key {0} is not registered with it: the node was fenced itself, or has not been \
          unfenced yet"
     )]
     NotRegistered(Key),
-    /// An NVMe disk takes this host for another one, which could write after it was fenced if this one
+    /// An NVMe disk confuses this host with another, which could write after being fenced if this host
     /// replaced its key.
     #[error(
         "an NVMe disk knows this host by another key. If another node has the same /etc/nvme/hostid, give \
@@ -52,7 +52,7 @@ pub enum Error {
     /// The key was removed again at once.
     #[error("the key {0} was removed while it was being registered: the node is being fenced")]
     Removed(Key),
-    /// It has accepted to remove the key, and has not done so.
+    /// The disk accepted the command to remove the key but kept the key.
     #[error(
         "it accepts the command to remove the key {0}, and keeps the key: nobody can be fenced there"
     )]
@@ -60,23 +60,23 @@ pub enum Error {
     /// A node that removes its own key could not remove any other afterwards.
     #[error("{0} is this node's own key: a node cannot fence itself this way")]
     Itself(Key),
-    /// It is reserved in a way that excludes the cluster's nodes.
+    /// An existing reservation excludes the cluster's nodes.
     #[error(
         "{0:#x} has reserved it ({1}), which does not fit: if nothing else uses the disk, clear that \
          with 'sg_persist --out --clear', or 'nvme resv-release --rrela=1'"
     )]
     Foreign(u64, Kind),
-    /// It has not come to rest.
+    /// The disk's state keeps changing.
     #[error("it is busy, or others change its reservation all the time")]
     Restless,
 }
 
 /// The maximum number of attempts of one command.
 const TRIES_MAX: u32 = 20;
-/// The maximum number of changes that lead to the goal.
+/// Maximum number of changes to reach the target state.
 const STEPS_MAX: u32 = 10;
 
-/// Sends a command until the disk has dealt with it.
+/// Sends a command, retrying until the disk processes it.
 fn send(disk: &mut impl Disk, request: &Request) -> Result<Reply, Error> {
     for _ in 0..TRIES_MAX {
         match disk.send(request).map_err(Error::Path)? {
@@ -98,7 +98,7 @@ fn change(disk: &mut impl Disk, request: &Request) -> Result<bool, Error> {
     }
 }
 
-/// Why there is no result.
+/// Converts an unsuccessful reply to an error.
 fn refusal(reply: Reply) -> Error {
     match reply {
         Reply::Failed(reason) => Error::Refused(reason),
@@ -109,7 +109,7 @@ fn refusal(reply: Reply) -> Error {
     }
 }
 
-/// What a disk knows about nodes.
+/// A disk's registrations and reservation.
 struct State {
     keys: Vec<Key>,
     reservation: Option<Reservation>,
@@ -127,7 +127,7 @@ impl State {
         }
     }
 
-    /// Whether only registered nodes can write. An error if not even those can.
+    /// Whether only registered nodes can write. Fails if the reservation excludes them too.
     fn is_reserved(&self) -> Result<bool, Error> {
         match self.reservation {
             Some(Reservation { holder, kind }) if !kind.admits_registrants_only() => {
@@ -141,9 +141,8 @@ impl State {
 /// Whether a node can write to a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// It can.
     Writes,
-    /// It is not registered, and the disk is reserved.
+    /// The node is not registered, and the disk is reserved.
     CutOff,
 }
 
@@ -154,8 +153,8 @@ pub fn access(disk: &mut impl Disk, key: Key) -> Result<Access, Error> {
     Ok(if cut_off { Access::CutOff } else { Access::Writes })
 }
 
-/// Registers this node for the path, and reserves the disk if nobody has yet. `former` is the last key that
-/// this node had, if it is known.
+/// Registers this node on the path, and reserves the disk if it is not reserved yet. `former` is this node's
+/// previous key, if known.
 pub fn admit(
     disk: &mut impl Disk,
     own: Key,
@@ -178,7 +177,7 @@ pub fn admit(
         if state.is_reserved()? {
             return Ok(());
         }
-        // Another node may be faster, which is just as good.
+        // Losing the race to another node is fine.
         change(disk, &Request::Reserve { own })?;
     }
     Err(Error::Restless)
@@ -191,7 +190,7 @@ pub fn cut_off(disk: &mut impl Disk, own: Key, victim: Key) -> Result<bool, Erro
         return Err(Error::Itself(own));
     }
     let mut abort = true;
-    // Whether the disk has accepted to remove the key, and has not done so.
+    // Whether the disk accepted a removal but kept the key.
     let mut in_vain = false;
     for _ in 0..STEPS_MAX {
         let state = State::read(disk)?;
@@ -204,8 +203,8 @@ pub fn cut_off(disk: &mut impl Disk, own: Key, victim: Key) -> Result<bool, Erro
             return Err(Error::NotRegistered(own));
         }
         let kind = state.reservation.map_or(Kind::REGISTRANTS_WRITE, |found| found.kind);
-        // Linux's own NVMe target removes nobody for the holder of a reservation, but changes its type.
-        // If all hold it, it removes the key.
+        // For the reservation holder, Linux's NVMe target only changes the reservation type. With an
+        // all-registrants type it removes the key.
         let kind = if in_vain { kind.held_by_all() } else { kind };
         let accepted = match registered {
             true => change(disk, &Request::Preempt { own, victim, kind, abort }),

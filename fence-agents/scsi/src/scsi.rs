@@ -1,8 +1,8 @@
-//! PERSISTENT RESERVE IN and OUT as bytes.
+//! Encoding of PERSISTENT RESERVE IN and OUT.
 
 use crate::request::{Key, Kind, Reply, Request, Reservation};
 
-/// The longest response that is asked for: 1023 keys.
+/// Maximum response size requested: 1023 keys.
 pub(crate) const RESPONSE_BYTES_MAX: u16 = 8192;
 const HEADER_BYTES: usize = 8;
 const PARAMETER_BYTES: u8 = 24;
@@ -10,7 +10,7 @@ const PARAMETER_BYTES: u8 = 24;
 const RESERVE_IN: u8 = 0x5e;
 const RESERVE_OUT: u8 = 0x5f;
 
-/// The command descriptor block, and the data that is sent along.
+/// The command descriptor block and its parameter data.
 pub(crate) fn encode(request: &Request) -> ([u8; 10], Vec<u8>) {
     let inward = |service: u8| {
         let [high, low] = RESPONSE_BYTES_MAX.to_be_bytes();
@@ -35,14 +35,13 @@ pub(crate) fn encode(request: &Request) -> ([u8; 10], Vec<u8>) {
     }
 }
 
-/// What a disk has answered.
+/// A disk's raw response.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Response {
     /// The SCSI status.
     pub status: u8,
     /// Details of a failure.
     pub sense: Vec<u8>,
-    /// The data.
     pub data: Vec<u8>,
 }
 
@@ -57,7 +56,7 @@ const ILLEGAL_REQUEST: u8 = 5;
 const UNIT_ATTENTION: u8 = 6;
 
 impl Response {
-    /// What it means as the response to this request.
+    /// Interprets the response as the reply to this request.
     pub fn reply(&self, to: &Request) -> Reply {
         match self.status {
             GOOD => match to {
@@ -71,7 +70,7 @@ impl Response {
             RESERVATION_CONFLICT => Reply::Conflict,
             CHECK_CONDITION => match self.sense_codes() {
                 (UNIT_ATTENTION, ..) => Reply::News,
-                // It is becoming ready, or the port changes its ALUA state.
+                // The disk is becoming ready, or the port is changing its ALUA state.
                 (NOT_READY, 4, 0x01 | 0x0a) => Reply::Busy,
                 (NOT_READY, code, qualifier) => Reply::Unavailable(format!(
                     "it is not ready (additional sense {code:#04x}/{qualifier:#04x})"

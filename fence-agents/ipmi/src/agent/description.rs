@@ -1,4 +1,4 @@
-//! What the agent says about itself.
+//! The agent's metadata.
 
 use fence_agents_options::Agent;
 use fence_agents_power::ACTIONS;

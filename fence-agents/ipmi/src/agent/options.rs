@@ -103,7 +103,7 @@ const OWN: [Spec; 14] = [
 /// All options, in the order of the metadata.
 pub(super) const SPECS: &[Spec] = &join::<34>(&fence_agents_power::SPECS, &OWN);
 
-/// What has to be known to reach a BMC.
+/// Connection settings for a BMC.
 #[derive(Debug)]
 pub(super) struct Options {
     pub(super) ip: String,

@@ -1,5 +1,5 @@
-//! The client's session and the BMC against each other, with no sockets and no clock: datagrams
-//! are handed over by the test, which may lose, repeat, delay or change them.
+//! Tests the client against the BMC without sockets or a clock. The test relays the datagrams and may drop,
+//! duplicate, delay or alter them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,7 +33,7 @@ struct Pair {
     client: Client,
     bmc: Bmc,
     power: Switch,
-    /// Datagrams of either side so far.
+    /// Datagrams sent by both sides so far.
     sent: usize,
 }
 
@@ -89,7 +89,7 @@ impl Pair {
         Self { now, client, bmc: bmc(suites), power, sent: 0 }
     }
 
-    /// Runs until the client says something; `fate` is asked for each datagram by its number.
+    /// Runs until the client emits an event; `fate` is called with each datagram's number.
     fn run(&mut self, fate: impl Fn(usize) -> Fate) -> Event {
         loop {
             while let Some(datagram) = self.client.poll_transmit() {
@@ -176,7 +176,7 @@ fn wrong_credentials_are_told_apart() {
     let failed = |config: ClientConfig| {
         let mut pair = Pair::new(config, BOTH);
         let event = pair.login();
-        // The rejected log-in leaves nothing behind on the BMC.
+        // A rejected login leaves no session on the BMC.
         while let Some(datagram) = pair.client.poll_transmit() {
             pair.deliver(&datagram, &|_| Fate::Deliver);
         }
@@ -222,8 +222,7 @@ fn silence_ends_in_time() {
     assert!(pair.sent == 4, "each suite is tried twice");
 }
 
-/// Whatever single datagram is lost or doubled: the log-in succeeds and the power command is
-/// carried out once.
+/// If any single datagram is lost or duplicated, the login succeeds and the power command executes once.
 #[test]
 fn one_lost_or_doubled_datagram_changes_nothing() {
     for fate in [Fate::Lose, Fate::Twice] {
@@ -239,7 +238,7 @@ fn one_lost_or_doubled_datagram_changes_nothing() {
     }
 }
 
-/// An old "the power is off" must never answer a new question.
+/// A replayed "power is off" response must never answer a new request.
 #[test]
 fn replayed_answers_do_not_count() {
     let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
@@ -252,14 +251,14 @@ fn replayed_answers_do_not_count() {
     pair.client.handle_datagram(pair.now, &old);
     assert!(matches!(pair.client.poll_event(), Some(Event::Answer { code: 0, .. })));
     pair.power.on = true;
-    // 63 further requests, and the number of the old one comes round again.
+    // After 63 more requests, the request number wraps around to the old one.
     for _ in 0..63 {
         assert_eq!(pair.command(1, &[]).1[0] & 1, 1);
     }
     pair.client.command(pair.now, 0, 1, &[]);
     pair.client.handle_datagram(pair.now, &old);
     assert_eq!(pair.client.poll_event(), None);
-    // Nor does the BMC carry an old request out again.
+    // The BMC does not execute a replayed request either.
     let replayed = pair.bmc.handle_datagram(pair.now, peer, &request, &mut pair.power);
     assert_eq!(replayed, None);
 }
@@ -274,7 +273,7 @@ fn changed_datagrams_do_not_count() {
     for at in 0..request.len() * 8 {
         let mut changed = request.clone();
         changed[at / 8] ^= 1 << (at % 8);
-        // Two bytes of the RMCP header carry nothing; the rest must be as it was signed.
+        // Two bytes of the RMCP header are unused; all others must match the signed data.
         if !(8..24).contains(&at) {
             let answer = pair.bmc.handle_datagram(pair.now, peer, &changed, &mut pair.power);
             assert_eq!(answer, None, "bit {at}");

@@ -1,24 +1,24 @@
-//! When a login starts over, with which cipher suite, and when it fails.
+//! Login retry policy: when to restart, with which cipher suite, and when to fail.
 //!
-//! Open Session and RAKP message 1 cannot be retransmitted: many BMCs choose a new session id or random number
-//! for each copy, which invalidates their first response. So the handshake starts over instead, and only
-//! responses to the latest attempt count. Late responses to earlier ones show how long to wait.
+//! Open Session and RAKP message 1 cannot be retransmitted, because many BMCs choose a new session id or
+//! random number for each copy and invalidate their first response. The handshake restarts instead, and only
+//! responses to the latest attempt count. Late responses to earlier attempts are used to adapt the timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::crypto::CipherSuite;
 
-/// How long a response is waited for as long as the BMC is not known to be slower.
+/// Initial response timeout, until the BMC is known to be slower.
 const FIRST_WAIT: Duration = Duration::from_millis(1250);
-/// After how many attempts without a response the next suite is tried. Some BMCs ignore suites that they do not
-/// support, but one lost datagram should not lead to a weaker one.
+/// Unanswered attempts before the next suite is tried. Some BMCs ignore unsupported suites, but one lost
+/// datagram should not cause a downgrade.
 const SILENCES_PER_SUITE: u32 = 2;
-/// After how many attempts without a response the wait doubles. Each may occupy a session of the BMC.
+/// Unanswered attempts before the timeout doubles. Each attempt may occupy a BMC session.
 const SILENCES_BEFORE_BACKOFF: u32 = 4;
-/// How often the login starts over after an error that a duplicated datagram can cause.
+/// Maximum login restarts after errors that a duplicated datagram can cause.
 const GLITCHES_MAX: u32 = 2;
-/// The limit of a whole login, in timeouts of a step.
+/// Overall login timeout, as a multiple of the step timeout.
 const STEPS_MAX: u32 = 8;
 
 /// The requests of a login.
@@ -39,15 +39,15 @@ pub(super) struct Attempts {
     furthest: Step,
     /// The suites that the BMC has not refused; the first one is in use.
     suites: Vec<CipherSuite>,
-    /// The status codes with which it has refused the others.
+    /// The status codes with which the BMC rejected the other suites.
     pub(super) refusals: Vec<u8>,
     silences: u32,
     glitches: u32,
     /// When the unanswered requests were sent, by tag.
     sent: BTreeMap<u8, Duration>,
-    /// How long to wait for a response.
+    /// The current response timeout.
     pub(super) wait: Duration,
-    /// The longest time that the BMC has taken for one.
+    /// The longest response time observed.
     pub(super) latency: Duration,
 }
 
@@ -83,7 +83,7 @@ impl Attempts {
         (self.progressed + self.timeout).min(self.began + self.timeout * STEPS_MAX)
     }
 
-    /// A request is sent; those outside of the session have a tag.
+    /// Records a sent request; requests outside the session have a tag.
     pub(super) fn sent(&mut self, now: Duration, step: Step, tag: Option<u8>) {
         self.sent.extend(tag.map(|tag| (tag, now)));
         if step > self.furthest {
@@ -91,7 +91,7 @@ impl Attempts {
         }
     }
 
-    /// A response has arrived, to this attempt or an earlier one.
+    /// Records a response to this or an earlier attempt.
     pub(super) fn heard(&mut self, now: Duration, tag: u8) {
         let Some(sent) = self.sent.remove(&tag) else { return };
         self.latency = self.latency.max(now.saturating_sub(sent));
@@ -100,7 +100,7 @@ impl Attempts {
         }
     }
 
-    /// An attempt has got no response.
+    /// Records an unanswered attempt.
     pub(super) fn unanswered(&mut self) {
         self.silences += 1;
         if self.silences.is_multiple_of(SILENCES_PER_SUITE) {
@@ -111,7 +111,7 @@ impl Attempts {
         }
     }
 
-    /// The BMC has refused the suite in use. Returns whether there is another one.
+    /// Records that the BMC rejected the current suite. Returns whether another is left.
     pub(super) fn refused(&mut self, now: Duration, status: u8) -> bool {
         self.refusals.push(status);
         if self.suites.len() == 1 {

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Counts up, so that packets are the same every time.
+/// A counter in place of randomness, so that packets are deterministic.
 pub(crate) struct Counting(pub(crate) u8);
 
 impl Entropy for Counting {

@@ -42,7 +42,7 @@ fn sealed_packets_open_only_unchanged() {
         for length in 0..40 {
             let message = vec![0x55; length];
             let datagram = sealed(&keys, 0x0102_0304, 7, &message, &mut Counting(0));
-            // Signed part and code are multiples of four, as the specification wants it.
+            // The signed part and the code are multiples of four bytes, as the specification requires.
             assert_eq!(datagram.len() % 4, 0);
             let Some(Packet::Sealed(packet)) = parse(&datagram) else { panic!("not sealed") };
             assert_eq!((packet.session, packet.sequence), (0x0102_0304, 7));

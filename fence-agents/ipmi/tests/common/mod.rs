@@ -21,7 +21,7 @@ pub struct Switch(Arc<Mutex<State>>);
 struct State {
     on: bool,
     log: Vec<&'static str>,
-    /// How many further commands it is too busy for.
+    /// Number of further commands to reject as busy.
     busy: u32,
 }
 
@@ -81,7 +81,7 @@ pub fn lines(bmc: &BmcServer, user: &str, password: &str) -> String {
     format!("ip=127.0.0.1\nipport={port}\nusername={user}\npassword={password}\n")
 }
 
-/// Runs the agent; exit code, output and error output.
+/// Runs the agent and returns its exit code, stdout and stderr.
 pub fn agent(input: &str) -> (i32, String, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_fence_systole_ipmi"))
         .stdin(Stdio::piped())

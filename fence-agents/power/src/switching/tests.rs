@@ -19,22 +19,22 @@ impl Runtime for &TestClock {
     }
 }
 
-/// A host whose power follows a command after `delay`, unless it never does.
+/// A host whose power state follows a command after `delay`, or never.
 struct TestHost<'a> {
     clock: &'a TestClock,
     on: bool,
     delay: Option<Duration>,
     change: Option<(Duration, bool)>,
-    /// Answers nothing from the first time to the second.
+    /// The interval in which the device does not respond.
     silent: (Duration, Duration),
     refuses_on: bool,
-    /// Is busy for every request until this time.
+    /// All requests report busy until this time.
     busy_until: Duration,
-    /// Is busy for "power on" until this time.
+    /// "Power on" reports busy until this time.
     settles_until: Duration,
-    /// Accepts and ignores so many commands.
+    /// Number of commands to accept and ignore.
     ignores: u32,
-    /// Reports an error for commands that it carries out.
+    /// Whether to report an error for commands that are executed.
     complains: bool,
     reads: u32,
     log: Vec<Command>,

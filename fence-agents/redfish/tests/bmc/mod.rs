@@ -1,5 +1,5 @@
-//! A BMC with Redfish on the loopback interface, which can misbehave. Its certificate was made for these
-//! tests and is trusted by nobody; `issuer.pem` has signed it.
+//! A mock Redfish BMC on the loopback interface, with fault injection. Its test certificate is signed by
+//! `issuer.pem` and not trusted by any system.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -20,42 +20,42 @@ const TOKEN: &str = "x-auth-token: token-of-the-session";
 const SYSTEMS: &str = "/redfish/v1/Systems";
 pub(crate) const UUID: &str = "4C4C4544-0042-3510-8052-B4C04F4A3132";
 
-/// What is wrong with it.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
-    /// It accepts commands and ignores them.
+    /// Accepts commands but ignores them.
     Lying,
-    /// It never answers.
+    /// Never responds.
     Hanging,
-    /// It sends a byte from time to time.
+    /// Sends the response one byte at a time.
     Slow,
-    /// Its answer never ends.
+    /// Sends an endless response.
     Endless,
-    /// It answers with something else than JSON.
+    /// Responds with invalid JSON.
     Garbage,
-    /// It refers to another host.
+    /// Refers to another host.
     Elsewhere(String),
-    /// It redirects without end.
+    /// Redirects endlessly.
     Circle,
-    /// It is busy for so many requests.
+    /// Reports busy for this many requests.
     Busy(u32),
-    /// It refuses every command.
+    /// Rejects every command.
     Refusing,
-    /// It refuses so many requests that contain a text, with a status and a message id.
+    /// Rejects a number of requests that contain a text, with a status and a message id.
     Refuses {
         containing: &'static str,
         times: u32,
         status: u16,
         id: &'static str,
     },
-    /// It answers with 429 and `Retry-After` once, and notes a request that comes too early.
+    /// Responds once with 429 and `Retry-After`, and records a request that comes too early.
     RateLimited(Option<Instant>),
-    /// It carries out commands, and answers with 409.
+    /// Executes commands but responds with 409.
     Conflicting,
-    /// It reports the old state so many times after a command.
+    /// Reports the old state this many times after a command.
     Lagging(u32),
-    /// Its sessions expire with each command.
+    /// Expires its sessions with each command.
     Forgetful,
 }
 
@@ -63,13 +63,13 @@ pub(crate) struct State {
     pub(crate) on: bool,
     pub(crate) fault: Fault,
     pub(crate) systems: Vec<&'static str>,
-    /// Whether it knows basic authentication, or sessions only.
+    /// Whether basic authentication is supported in addition to sessions.
     pub(crate) basic: bool,
     /// Open sessions.
     pub(crate) sessions: u32,
-    /// The commands that it was given.
+    /// The commands received.
     pub(crate) commands: Vec<String>,
-    /// How often it was asked for anything.
+    /// The number of requests received.
     pub(crate) requests: u32,
 }
 
@@ -107,7 +107,7 @@ impl Bmc {
             for stream in listener.incoming().flatten() {
                 let connection = ServerConnection::new(config.clone()).unwrap();
                 let (stream, state) = (StreamOwned::new(connection, stream), shared.clone());
-                // It ends with an error when the agent has had enough.
+                // Serving ends with an error when the agent disconnects.
                 spawn(move || serve(stream, &state));
             }
         });
@@ -202,7 +202,7 @@ fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, Strin
     }
     let request = head[0].strip_suffix(" HTTP/1.1").unwrap();
     match request {
-        // A real one does that as well.
+        // Real BMCs also redirect here.
         "GET /redfish/v1" => return (308, "Location: /redfish/v1/\r\n".to_owned(), String::new()),
         "GET /redfish/v1/" => {
             return plain(200, &format!("{{\"Systems\": {{\"@odata.id\": \"{SYSTEMS}\"}}}}"));

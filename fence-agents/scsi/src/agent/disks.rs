@@ -1,4 +1,4 @@
-//! The disks that an action is about.
+//! The disks that an action applies to.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,18 +10,18 @@ use crate::device::{self, Opened};
 use crate::reserve::multipath::{self, Admission};
 use crate::reserve::{self, Access, Disk, Error};
 
-/// Exists since an NVMe disk has known this host by another key, until the host restarts.
+/// Marker created when an NVMe disk knows this host under another key; lasts until reboot.
 const MISTAKEN_FILE: &str = "/var/run/cluster.mistaken";
 
-/// Lets this host in, unless a disk has taken it for another one. That one may have been fenced since, so its
-/// key is no longer there. But with the same host identifier it could write again as well.
+/// Admits this host unless a disk has confused it with another host. That host may since have been fenced and
+/// its key removed, but with the same host identifier it would regain write access too.
 fn unless_mistaken(file: &Path, admit: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
     if file.exists() {
         return Err(Error::OtherKey);
     }
     let result = admit();
     if result == Err(Error::OtherKey) {
-        // The key of this host has just been written to the same folder.
+        // Unlikely to fail, since this host's key was just written to the same directory.
         let _ = std::fs::write(file, "");
     }
     result
@@ -62,15 +62,14 @@ fn shared_volumes(vgs: &str) -> Result<Vec<String>, String> {
     Ok(volumes)
 }
 
-/// Lines such as `wz--ns:/dev/sda`, whose sixth letter says whether the group is shared.
+/// Parses lines such as `wz--ns:/dev/sda`, whose sixth character marks a shared group.
 fn shared(text: &str) -> Vec<String> {
     let lines = text.lines().filter_map(|line| line.trim().split_once(':'));
     let shared = lines.filter(|(group, _)| matches!(group.as_bytes().get(5), Some(b's' | b'c')));
     shared.map(|(_, volume)| volume.to_owned()).collect()
 }
 
-/// The result over the first path that gives one. A path that hangs is left after the time limit of a single
-/// command.
+/// The result from the first working path. A hung path is abandoned after one command timeout.
 fn over_any<D: Disk, T>(
     paths: &[PathBuf],
     open: impl Fn(&Path) -> Result<D, Error>,
@@ -107,7 +106,7 @@ impl SharedDisk {
         self.over_any(|path| reserve::access(path, key))
     }
 
-    /// Registers this node for all paths that work.
+    /// Registers this node on all working paths.
     pub(super) fn admit(
         &self,
         key: Key,
@@ -134,7 +133,8 @@ impl SharedDisk {
         }
     }
 
-    /// Removes all of this node's registrations, over the path with this index. A failure only leaves them there.
+    /// Removes all of this node's registrations via the path with this index. A failure only leaves them in
+    /// place.
     pub(super) fn remove_own(&self, at: usize, key: Key) {
         let result =
             self.open(&self.paths[at]).and_then(|mut path| multipath::remove_own(&mut path, key));

@@ -1,4 +1,4 @@
-//! Which key belongs to which node.
+//! Maps nodes to reservation keys.
 
 use std::process::{Command, Stdio};
 
@@ -8,18 +8,18 @@ use super::Key;
 use super::disks::SharedDisk;
 use super::options::Options;
 
-/// Where a node that was unfenced keeps its key, and the names of its disks, until it restarts.
-/// `fence_scsi` and its script for the watchdog daemon use the same files.
+/// Files in which an unfenced node stores its key and disk names until reboot. `fence_scsi` and its watchdog
+/// script use the same files.
 const KEY_FILE: &str = "/var/run/cluster.key";
 const DISKS_FILE: &str = "/var/run/cluster.dev";
 
-/// What the keys are made of.
+/// The inputs for key derivation.
 #[derive(Debug, PartialEq, Eq)]
 struct Cluster {
     name: String,
     /// For each node in the order of `corosync.conf`: its names and addresses.
     nodes: Vec<Vec<String>>,
-    /// The place of this node.
+    /// This node's index.
     local: Option<usize>,
 }
 
@@ -52,8 +52,7 @@ impl Cluster {
         cluster
     }
 
-    /// The key of a node: four digits of the cluster's name as a hash, and four of the node's name or
-    /// its place.
+    /// A node's key: four digits of the cluster name's hash, and four from the node's name or index.
     fn key(&self, node: &str, hashed: bool) -> Result<Key, String> {
         if self.name.is_empty() {
             return Err("the cluster has no name: set cluster_name in corosync.conf".to_owned());
@@ -74,8 +73,8 @@ impl Cluster {
         Key::parse(&text).ok_or_else(|| format!("the node {node} has no valid key ({text})"))
     }
 
-    /// The keys with which a node may be registered. Release 0.1.0 derived the key from the plug, which differs
-    /// from the name with `pcmk_host_map`, and that registration outlasts an upgrade.
+    /// All keys that a node may be registered with. Release 0.1.0 derived the key from the plug, which
+    /// differs from the name with `pcmk_host_map`, and such a registration survives an upgrade.
     fn possible_keys(&self, node: &str, plug: &str, hashed: bool) -> Result<Vec<Key>, String> {
         let key = self.key(node, hashed)?;
         let is_taken = |former: &Key| {
@@ -95,7 +94,7 @@ impl Cluster {
     }
 }
 
-/// More than a cluster can have.
+/// Upper bound that no cluster reaches.
 const NODES_MAX: usize = 10_000;
 
 /// The first four digits of a hash.
@@ -126,12 +125,12 @@ fn cluster(options: &Options) -> Result<Cluster, String> {
     Ok(Cluster::parse(&text))
 }
 
-/// The key of the node that the action is about.
+/// The target node's key.
 pub(super) fn of_target(options: &Options) -> Result<Key, String> {
     all_of_target(options).map(|keys| keys[0])
 }
 
-/// The same, followed by any other key with which it may be registered.
+/// The target node's key, followed by any other key it may be registered with.
 pub(super) fn all_of_target(options: &Options) -> Result<Vec<Key>, String> {
     match (options.key, options.node.as_str()) {
         (Some(key), _) => Ok(vec![key]),
@@ -140,7 +139,7 @@ pub(super) fn all_of_target(options: &Options) -> Result<Vec<Key>, String> {
     }
 }
 
-/// The key with which this node was unfenced last, if it was since its start.
+/// The key with which this node was last unfenced since boot, if any.
 pub(super) fn last() -> Option<Key> {
     std::fs::read_to_string(KEY_FILE).ok().as_deref().and_then(Key::parse)
 }
@@ -150,7 +149,7 @@ pub(super) fn own(options: &Options) -> Result<Key, String> {
     last().map_or_else(|| cluster(options)?.local_key(options.hashed), Ok)
 }
 
-/// Keeps the key of this node and the names of its disks.
+/// Stores this node's key and disk names.
 pub(super) fn remember(key: Key, disks: &[SharedDisk]) -> Result<(), String> {
     let names: String = disks.iter().map(|disk| format!("{}\n", disk.name())).collect();
     for (path, content) in [(KEY_FILE, format!("{:x}\n", key.0)), (DISKS_FILE, names)] {

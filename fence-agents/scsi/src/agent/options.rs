@@ -144,7 +144,6 @@ const SPECS: &[Spec] = &[
     spec("vgs_path", None, "vgs-path", "path", Text, Some("/sbin/vgs"), "LVM's program vgs"),
 ];
 
-/// What to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     On,
@@ -162,7 +161,7 @@ pub(super) enum Action {
 #[derive(Debug)]
 pub(super) struct Options {
     pub(super) action: Action,
-    /// Empty if LVM has to be asked.
+    /// Empty if the disks come from LVM.
     pub(super) devices: Vec<String>,
     pub(super) key: Option<Key>,
     /// The node's name.
@@ -170,7 +169,7 @@ pub(super) struct Options {
     pub(super) plug: String,
     /// Whether keys contain a hash of the node's name.
     pub(super) hashed: bool,
-    /// Whether registrations outlast a loss of the disk's power.
+    /// Whether registrations survive a power loss of the disk.
     pub(super) persistent: bool,
     pub(super) delay: Duration,
     pub(super) timeout: Duration,
@@ -225,7 +224,7 @@ impl Options {
         })
     }
 
-    /// Whether it is clear which disks are meant.
+    /// Checks that the disks can be determined.
     pub(super) fn check(&self) -> Result<(), String> {
         match self.devices.iter().find(|device| !device.starts_with('/')) {
             Some(device) => Err(format!("devices: {device} is not an absolute path")),

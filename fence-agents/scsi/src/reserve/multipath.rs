@@ -47,7 +47,7 @@ pub(crate) fn admit_all<D: Disk>(
                 }
                 admission.skipped.push((at, error));
             }
-            // It concerns the disk as a whole.
+            // This error applies to the whole disk.
             Err(error) => return Err(error),
         }
     }

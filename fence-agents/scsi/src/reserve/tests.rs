@@ -12,12 +12,12 @@ const GOOD: u8 = 0;
 const CHECK_CONDITION: u8 = 2;
 const CONFLICT: u8 = 0x18;
 
-/// A disk that follows SPC-4 §5.13. Nodes are told apart by a number, their path.
+/// A simulated SPC-4 §5.13 disk. Nodes are identified by their path number.
 #[derive(Default)]
 struct Simulated {
     keys: BTreeMap<u8, u64>,
     holder: Option<(u8, u8)>,
-    /// Paths that have not been told yet what others did to them.
+    /// Paths with a pending unit attention.
     news: BTreeSet<u8>,
     cannot_abort: bool,
     /// Paths that answer NOT READY, with the qualifier.
@@ -102,7 +102,7 @@ impl Simulated {
 
 type Shared = Rc<RefCell<Simulated>>;
 
-/// A node's path to the disk. Before the command `due`, somebody else does something.
+/// A node's path to the disk. Another node acts before command number `due`.
 struct Path<'a> {
     disk: Shared,
     path: u8,
@@ -148,7 +148,7 @@ fn a_node_that_is_cut_off_cannot_write_and_the_others_can() {
         for node in [1, 2, 3] {
             assert_eq!(disk.borrow().can_write(node), node != victim, "{victim}: {node}");
         }
-        // It is told once that it has lost its registration.
+        // The victim gets one unit attention for its lost registration.
         admit(&mut path(&disk, victim), key(victim), None, false).unwrap();
         assert!(disk.borrow().can_write(victim));
     }
@@ -195,7 +195,7 @@ fn a_disk_that_is_not_reserved_is_reserved_before_a_node_counts_as_cut_off() {
     assert_eq!(access(&mut path(&disk, 1), key(2)), Ok(Access::Writes));
     assert_eq!(cut_off(&mut path(&disk, 1), key(1), key(2)), Ok(true));
     assert!(!disk.borrow().can_write(2));
-    // A stranger cannot do that.
+    // An unregistered node cannot do that.
     disk.borrow_mut().holder = None;
     let refused = cut_off(&mut path(&disk, 3), key(3), key(2));
     assert_eq!(refused, Err(Error::NotRegistered(key(3))));

@@ -6,7 +6,7 @@ use super::*;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Changes a response, and says how long it takes; `None` loses it.
+/// Modifies a response and returns its delay; `None` drops it.
 type Meddle<'a> = &'a mut dyn FnMut(&Bmc, &mut Vec<u8>) -> Option<Duration>;
 
 fn kind(datagram: &[u8]) -> u8 {
@@ -17,8 +17,8 @@ fn kind(datagram: &[u8]) -> u8 {
 const PAYLOAD: usize = 16;
 
 impl Pair {
-    /// Runs until the client says something. Like OpenBMC and pyghmi, the BMC draws a new random number for each
-    /// RAKP message 1, and like pyghmi it only remembers the last Open Session.
+    /// Runs until the client emits an event. Like OpenBMC and pyghmi, the BMC picks a new random number for
+    /// each RAKP message 1, and like pyghmi it only remembers the last Open Session.
     fn run_with(&mut self, meddle: Meddle<'_>) -> Event {
         let mut under_way: BTreeMap<(Duration, usize), Vec<u8>> = BTreeMap::new();
         loop {

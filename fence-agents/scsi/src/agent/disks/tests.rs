@@ -34,7 +34,7 @@ fn what_is_not_a_disk_is_refused_by_name() {
     }
 }
 
-/// Otherwise the fence would be over before a path that works has its turn.
+/// Otherwise the fence would time out before a working path is tried.
 #[test]
 fn a_path_that_hangs_costs_the_time_of_one_command_and_the_next_one_is_used() {
     /// Node 1 is registered with the disk, and node 2 is not.

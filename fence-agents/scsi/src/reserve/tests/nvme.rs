@@ -1,4 +1,4 @@
-//! NVMe namespaces, which know hosts by their identifiers.
+//! NVMe namespaces, which identify hosts by host identifier.
 
 use super::*;
 use crate::nvme::{Command, encode, reply};
@@ -13,18 +13,18 @@ enum Quirk {
     /// Linux's own target.
     HolderRemovesNobody,
     NobodyIsRemoved,
-    /// Reports have host identifiers of 64 bits, whatever is asked for.
+    /// Reports always use 64-bit host identifiers.
     OldReports,
-    /// Registrations cannot be kept through a loss of power.
+    /// Registrations cannot persist through power loss.
     Forgets,
 }
 
-/// A namespace. Hosts are told apart by a number, their identifier.
+/// A simulated namespace. Hosts are identified by number.
 struct Namespace {
     quirk: Quirk,
     keys: BTreeMap<u8, u64>,
     holder: u8,
-    /// With NVMe's numbers; 0 if it is not reserved.
+    /// The NVMe reservation type; 0 if not reserved.
     kind: u8,
 }
 
@@ -33,7 +33,7 @@ impl Namespace {
         self.kind == 0 || self.keys.contains_key(&host)
     }
 
-    /// Does what the command says, and returns its status.
+    /// Executes a command and returns its status.
     fn change(&mut self, host: u8, command: &Command) -> u16 {
         let number = |at: usize| u64::from_le_bytes(command.data[at..at + 8].try_into().unwrap());
         let (own, other) = (number(0), number(8));
