@@ -1,8 +1,8 @@
-//! Who is asking: logins and sessions.
+//! Authentication: logins and sessions.
 //!
-//! Passwords are checked by the daemon, with PAM; this process has no right to it. Whoever has logged
-//! in gets a random cookie, of which only the hash is kept, in memory: after a restart of the server
-//! everybody logs in again. Programs have API tokens ([`crate::tokens`]).
+//! The daemon checks passwords with PAM, because this process lacks the privilege. A successful login gets a
+//! random cookie, of which only the hash is kept, in memory, so a server restart ends all sessions. Programs
+//! use API tokens ([`crate::tokens`]).
 
 mod sessions;
 mod throttle;
@@ -28,10 +28,10 @@ use throttle::Throttle;
 
 /// The name of the cookie.
 const COOKIE: &str = "systole";
-/// The number of passwords that are checked at a time. PAM may take seconds for each.
+/// Maximum concurrent password checks. PAM may take seconds for each.
 const CHECKS_MAX: usize = 8;
 
-/// All who are logged in, and those who try.
+/// Sessions and login throttling state.
 pub(crate) struct Access {
     tokens: Tokens,
     sessions: Mutex<Sessions>,
@@ -41,11 +41,11 @@ pub(crate) struct Access {
     secure: bool,
 }
 
-/// Somebody who is logged in. As an argument of a handler it refuses everybody else, and requests
-/// that another site has had his browser send.
+/// An authenticated user. As a handler argument it rejects unauthenticated requests and cross-site request
+/// forgery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
-    /// The name, as the system and the access rules know it.
+    /// The user name, as known to the system and the ACLs.
     pub(crate) name: String,
 }
 
@@ -63,7 +63,7 @@ impl Access {
         self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The cookie with this value; an empty one removes it.
+    /// Builds the cookie header; an empty value deletes the cookie.
     fn cookie(&self, value: &str) -> HeaderValue {
         let secure = if self.secure { "; Secure" } else { "" };
         let age = if value.is_empty() { "; Max-Age=0" } else { "" };
@@ -72,10 +72,10 @@ impl Access {
     }
 }
 
-/// Begins a session; returns the user, and the cookie to send in `Set-Cookie`.
+/// Starts a session; returns the user and the `Set-Cookie` value.
 ///
 /// # Errors
-/// If the login is refused, or cannot be checked.
+/// If the login is rejected or cannot be checked.
 pub(crate) async fn log_in(
     access: &Access,
     daemon: &Daemon,
@@ -94,7 +94,7 @@ pub(crate) async fn log_in(
         return Err(problem.remedy(format!("try again in {seconds} s")));
     }
     let checked = check(daemon, address, login).await;
-    // Only a wrong password counts.
+    // Only a wrong password counts as a failed attempt.
     if !matches!(&checked, Err(problem) if problem.code() == StatusCode::UNAUTHORIZED) {
         access.throttle().forget(&who);
     }
@@ -105,7 +105,7 @@ pub(crate) async fn log_in(
     Ok((User { name }, access.cookie(&secret)))
 }
 
-/// The user's name, if the password is right.
+/// Checks the password and returns the user name.
 async fn check(daemon: &Daemon, from: IpAddr, login: Login) -> Result<String, Problem> {
     let from = from.to_string();
     let checked = daemon.run_as_itself(move |cluster| {
@@ -120,7 +120,7 @@ async fn check(daemon: &Daemon, from: IpAddr, login: Login) -> Result<String, Pr
     })
 }
 
-/// Ends the session of a request, if it has one; returns the cookie that removes the former one.
+/// Ends the request's session, if any, and returns a header that deletes the cookie.
 pub(crate) fn log_out(access: &Access, headers: &HeaderMap) -> HeaderValue {
     if let Some(secret) = cookie(headers) {
         access.sessions().end(secret);
@@ -134,7 +134,7 @@ fn cookie(headers: &HeaderMap) -> Option<&str> {
     pairs.find(|(name, _)| name.trim() == COOKIE).map(|(_, value)| value.trim())
 }
 
-/// The API token of a request. No browser sends one on its own.
+/// The request's API token. Browsers never send one automatically.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
@@ -171,7 +171,7 @@ where
     }
 }
 
-/// Refuses a login form of another site.
+/// Rejects a cross-site login form submission.
 pub(crate) fn refuse_forged(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     match origin(headers) {
         Origin::Foreign if !method.is_safe() => Err(forged()),
@@ -186,7 +186,7 @@ fn forged() -> Problem {
     Problem::new(StatusCode::FORBIDDEN, text).remedy(remedy)
 }
 
-/// Where a request comes from, as the browser says. Scripts of a site cannot change these headers.
+/// A request's origin, as reported by the browser. Page scripts cannot change these headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     Own,

@@ -1,8 +1,7 @@
-//! `/api/v1`: the cluster as JSON.
+//! `/api/v1`: the JSON API.
 //!
-//! The types of this module are the contract with programs: their field names stay as they are, and
-//! are described by `/api/v1/openapi.json`, which is made from them. What the functions of the verbs
-//! return is converted to them by name ([`shape`]).
+//! This module's types are the public contract: their field names are stable, and `/api/v1/openapi.json` is
+//! generated from them. Results of the verb functions are converted to them by field name ([`shape`]).
 
 mod agents;
 mod attributes;
@@ -85,10 +84,10 @@ pub(crate) fn routes() -> Router<App> {
         .route("/configuration/history/{id}/undo", post(configuration::take_back))
 }
 
-/// The most bytes that a login may have: anyone may send one.
+/// Maximum size of a login request, which needs no authentication.
 const LOGIN_BYTES: usize = 16 << 10;
 
-/// A handler of logins.
+/// Builds a login route.
 pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<App> {
     post(handler).layer(DefaultBodyLimit::max(LOGIN_BYTES))
 }
@@ -163,7 +162,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
 )]
 struct Document;
 
-/// Refuses users to whom access rules apply: conclusions from the part that they see would be wrong.
+/// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
 async fn ensure_sees_all(app: &App, user: &User) -> Result<(), Problem> {
     if app.daemon.sees_all(&user.name).await? {
         return Ok(());
@@ -175,7 +174,7 @@ async fn ensure_sees_all(app: &App, user: &User) -> Result<(), Problem> {
     Err(Problem::new(StatusCode::FORBIDDEN, text))
 }
 
-/// Converts what is known under the same names.
+/// Converts a value to another type by matching field names.
 fn shape<T: DeserializeOwned>(known: &impl Serialize) -> anyhow::Result<T> {
     Ok(serde_json::from_value(serde_json::to_value(known)?)?)
 }

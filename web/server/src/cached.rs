@@ -1,4 +1,4 @@
-//! Answers for those who ask without login, and as often as they like.
+//! Response cache for unauthenticated endpoints, which can be polled at any rate.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,22 +9,22 @@ use crate::problem::Problem;
 
 type Answer<T> = Result<Arc<T>, Problem>;
 
-/// Something that is found out at most once in a while, however many ask.
+/// A value that is recomputed at most once per interval, regardless of the request rate.
 pub(crate) struct Cached<T> {
     age: Duration,
     last: Mutex<Option<(Instant, Answer<T>)>>,
 }
 
 impl<T> Cached<T> {
-    /// Answers are up to this old.
+    /// `age` is the time to live.
     pub(crate) fn new(age: Duration) -> Cached<T> {
         Cached { age, last: Mutex::new(None) }
     }
 
-    /// The last answer, or a new one. Everybody else waits for it meanwhile.
+    /// Returns the cached value or recomputes it. Concurrent callers wait for the same computation.
     ///
     /// # Errors
-    /// What finding out has ended with, also for as long.
+    /// The computation's error, which is cached for the same time.
     pub(crate) async fn get(
         &self,
         find_out: impl Future<Output = Result<T, Problem>>,

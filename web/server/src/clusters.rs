@@ -1,8 +1,8 @@
-//! Other clusters, whose state the console shows beside that of its own.
+//! Other clusters whose status the console shows next to its own.
 //!
-//! A thread for each asks one of its `systole-web` servers for the status now and then, with a token.
-//! For everything else, pages link to the console of that cluster, where people log in as usual. So this
-//! server passes on neither logins nor requests, and nobody gets rights there by logging in here.
+//! One thread per cluster polls one of its `systole-web` servers for the status, using a token. For
+//! everything else, pages link to that cluster's console, where users log in as usual. This server therefore
+//! forwards neither logins nor requests, and a login here grants no rights there.
 
 mod client;
 mod list;
@@ -20,10 +20,10 @@ use tracing::{info, warn};
 use client::Client;
 use list::Entry;
 
-/// The pause between two requests for the status.
+/// Status polling interval.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// The other clusters, in the order of their list.
+/// The other clusters, in configuration order.
 #[derive(Clone, Default)]
 pub(crate) struct Clusters(Arc<[Other]>);
 
@@ -33,28 +33,27 @@ pub(crate) struct Other {
     known: Mutex<Known>,
 }
 
-/// What is known of another cluster.
+/// The last known state of another cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
-    /// Its latest answer.
+    /// The latest response.
     pub(crate) heard: Option<Heard>,
-    /// Since when there is no answer, in seconds since the epoch, and why.
+    /// When the cluster stopped responding, in seconds since the epoch, and why.
     pub(crate) silent: Option<(i64, String)>,
 }
 
-/// An answer of another cluster.
+/// A response from another cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Heard {
-    /// When it came, in seconds since the epoch.
+    /// Receive time, in seconds since the epoch.
     pub(crate) at_s: i64,
-    /// The state of that cluster.
     pub(crate) status: Arc<Status>,
-    /// Which of its servers has answered.
+    /// Index of the server that responded.
     server: usize,
 }
 
 impl Clusters {
-    /// Reads the list of clusters; without one, there are none.
+    /// Reads the cluster list; empty if there is no file.
     pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Clusters> {
         let Some(path) = path else { return Ok(Clusters::default()) };
         let failed = || format!("cannot use the list of clusters in {}", path.display());
@@ -63,7 +62,7 @@ impl Clusters {
         Ok(Clusters(all.map(|entry| Other { entry, known: Mutex::default() }).collect()))
     }
 
-    /// Asks all clusters for as long as this process runs.
+    /// Polls all clusters for the lifetime of the process.
     pub(crate) fn follow(&self) -> anyhow::Result<()> {
         for at in 0..self.0.len() {
             let clusters = self.clone();
@@ -79,25 +78,23 @@ impl Clusters {
         Ok(())
     }
 
-    /// All of them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Other> {
         self.0.iter()
     }
 }
 
 impl Other {
-    /// Its name on the list.
+    /// The configured name.
     pub(crate) fn name(&self) -> &str {
         &self.entry.name
     }
 
-    /// The address of its console, on the server that has answered last.
+    /// The console URL on the server that responded last.
     pub(crate) fn console(&self) -> &str {
         let server = self.lock().heard.as_ref().map_or(0, |heard| heard.server);
         &self.entry.urls[server]
     }
 
-    /// What is known of it.
     pub(crate) fn known(&self) -> Known {
         self.lock().clone()
     }
@@ -139,8 +136,8 @@ impl Known {
     }
 }
 
-/// Asks the servers of a cluster one after the other, until one is in a part with quorum. A node that is
-/// cut off from the others would say that all of them are lost.
+/// Queries a cluster's servers in turn until one is in a quorate partition. A partitioned node would report
+/// all others as lost.
 fn ask(
     urls: &[String],
     first: usize,

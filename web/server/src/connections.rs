@@ -1,4 +1,4 @@
-//! Accepts connections, as many as there is room for, and serves HTTP on them.
+//! Accepts connections up to a limit and serves HTTP on them.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -24,24 +24,24 @@ use tracing::{debug, info};
 use crate::settings::Settings;
 use crate::tls::Files;
 
-/// Connections in total.
+/// Maximum connections in total.
 const CONNECTIONS_MAX: usize = 512;
-/// Connections from one address, so that one host cannot keep all others out.
+/// Maximum connections per address, so that one host cannot lock out all others.
 const FROM_ONE_MAX: usize = 64;
-/// How long TLS may take to begin.
+/// TLS handshake timeout.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// How long the next request may take to begin and to send its headers.
+/// Timeout for the next request's headers, including idle time.
 const HEADER_TIME: Duration = Duration::from_secs(30);
-/// The most bytes that headers may have.
+/// Maximum header size.
 const HEADER_BYTES: usize = 32 << 10;
-/// A client that does not read what it is sent for this long is hung up on.
+/// A client that does not read for this long is disconnected.
 const READ_TIME: Duration = Duration::from_secs(60);
-/// The pause after an error of the system, such as too many open files.
+/// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long connections may take to end when the server ends.
+/// Grace period for connections at shutdown.
 const END_TIME: Duration = Duration::from_secs(3);
 
-/// What one host has: an IPv4 address, or a network of IPv6 addresses.
+/// The key that identifies a host: an IPv4 address or an IPv6 network.
 pub(crate) fn place(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -49,17 +49,17 @@ pub(crate) fn place(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Where a request comes from.
+/// A request's peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
 }
 
-/// Opens the port.
+/// Binds the listening socket.
 pub(crate) async fn listen(settings: &Settings) -> anyhow::Result<TcpListener> {
     let at = settings.listen;
     match TcpListener::bind(at).await {
-        // A host without IPv6.
+        // Fall back to IPv4 on a host without IPv6.
         Err(_) if at.ip().is_unspecified() && at.is_ipv6() => {
             TcpListener::bind(SocketAddr::from(([0, 0, 0, 0], at.port()))).await
         }
@@ -68,7 +68,7 @@ pub(crate) async fn listen(settings: &Settings) -> anyhow::Result<TcpListener> {
     .with_context(|| format!("cannot listen at {at}; see --listen"))
 }
 
-/// Serves until the process is asked to end.
+/// Serves until the process is asked to exit.
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<Arc<Files>>,
@@ -94,7 +94,7 @@ pub(crate) async fn serve(
                 }
                 let (tls, router) = (tls.clone(), router.clone());
                 let connection = connections.spawn(async move {
-                    // If a client hangs up or sends garbage, only the client itself is affected.
+                    // A disconnect or malformed input affects only that client.
                     if let Err(reason) = converse(stream, from, tls, router).await {
                         debug!("a connection from {from} has ended: {reason}");
                     }

@@ -1,4 +1,4 @@
-//! The connection to the daemon on this node, for each request one of its own.
+//! Access to the local daemon, with one connection per request.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use tokio::task::spawn_blocking;
 
 use crate::problem::Problem;
 
-/// The number of requests that the daemon is asked at a time. It accepts more connections of the
-/// cluster's own user, which also runs other tools.
+/// Maximum concurrent daemon requests. This stays below the daemon's limit for the cluster user, which also
+/// runs other tools.
 const AT_ONCE_MAX: usize = 48;
-/// How long a request waits for its turn.
+/// How long a request waits for a free slot.
 const TURN_TIME: Duration = Duration::from_secs(5);
 /// Members of this group may use the cluster.
 const GROUP: &str = "haclient";
 
-/// What is done with a connection, whatever its answer is.
+/// A type-erased job to run on a connection.
 type Work = Box<dyn FnOnce(&mut Cluster) -> anyhow::Result<Box<dyn Any + Send>> + Send>;
 
 /// The daemon on this node.
@@ -37,10 +37,10 @@ impl Daemon {
         Daemon { turns: Arc::new(Semaphore::new(AT_ONCE_MAX)) }
     }
 
-    /// Does `work` with the permissions of a user.
+    /// Runs `work` with a user's permissions.
     ///
     /// # Errors
-    /// If the daemon cannot be reached, or says no.
+    /// If the daemon is unreachable or rejects the request.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         user: &str,
@@ -54,10 +54,10 @@ impl Daemon {
         .await
     }
 
-    /// Whether a user sees all of the CIB: no access rules apply to him.
+    /// Whether a user can see the whole CIB because no ACLs apply.
     ///
     /// # Errors
-    /// If the daemon cannot be reached.
+    /// If the daemon is unreachable.
     pub(crate) async fn sees_all(&self, user: &str) -> Result<bool, Problem> {
         let who = Who { user: user.to_owned(), ..Who::default() };
         if !acl::required(&who) {
@@ -65,14 +65,14 @@ impl Daemon {
         }
         let user = user.to_owned();
         let look = move |cluster: &mut Cluster| {
-            // He may have left the group since he logged in.
+            // The user may have been removed from the group since logging in.
             act_for(&user)?;
             Ok(!acl::enabled(&cluster.cib()?))
         };
         self.run_as_itself(look).await
     }
 
-    /// Does `work` with the permissions of this process, which are those of the cluster's own user.
+    /// Runs `work` with this process's permissions, i.e. as the cluster user.
     ///
     /// # Errors
     /// As [`Daemon::run`].
@@ -84,7 +84,7 @@ impl Daemon {
         Ok(*answer.downcast::<T>().expect("it is what `work` has returned"))
     }
 
-    /// Is compiled once, and not for each kind of work.
+    /// Non-generic, so that it is compiled only once.
     async fn carry_out(&self, work: Work) -> Result<Box<dyn Any + Send>, Problem> {
         let turn = tokio::time::timeout(TURN_TIME, Arc::clone(&self.turns).acquire_owned()).await;
         let Ok(Ok(turn)) = turn else {
@@ -111,10 +111,10 @@ impl Daemon {
     }
 }
 
-/// What has the daemon apply the permissions of a user. Looks him up, which may take a while.
+/// Builds the impersonation request for a user. The user lookup may block.
 ///
 /// # Errors
-/// If he may not use the cluster any more.
+/// If the user may no longer use the cluster.
 pub(crate) fn act_for(user: &str) -> Result<Request, Problem> {
     let groups = groups_of(user);
     if !groups.iter().any(|group| group == GROUP) {

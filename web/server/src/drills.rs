@@ -1,4 +1,4 @@
-//! Drills ([`cli_operator::drill`]), which take minutes and are therefore carried out in the background.
+//! Drills ([`cli_operator::drill`]), which take minutes and therefore run in the background.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
@@ -14,17 +14,17 @@ use utoipa::ToSchema;
 use crate::daemon::act_for;
 use crate::problem::Problem;
 
-/// A drill, and how it goes.
+/// The progress of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = DrillProgress)]
 pub(crate) struct Progress {
     /// The node.
     pub(crate) node: String,
-    /// Who has asked for it.
+    /// The requesting user.
     pub(crate) user: String,
     /// `running`, `passed` or `failed`.
     pub(crate) state: String,
-    /// What was done so far. The last one tells how it has ended.
+    /// The steps so far. The last one reports the outcome.
     pub(crate) steps: Vec<String>,
 }
 
@@ -33,7 +33,7 @@ struct Latest {
     thread: JoinHandle<()>,
 }
 
-/// The latest drill that this server was asked for.
+/// The latest drill requested from this server.
 #[derive(Clone, Default)]
 pub(crate) struct Drills {
     latest: Arc<Mutex<Option<Latest>>>,
@@ -44,7 +44,7 @@ impl Drills {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How the latest one goes, if there was any.
+    /// The progress of the latest drill, if any.
     pub(crate) fn progress(&self) -> Option<Progress> {
         let latest = self.latest();
         let Latest { progress, thread } = latest.as_ref()?;
@@ -61,16 +61,16 @@ impl Drills {
         Some(progress)
     }
 
-    /// Begins a drill with the permissions of a user.
+    /// Starts a drill with a user's permissions.
     ///
     /// # Errors
-    /// If there is another one.
+    /// If another drill is running.
     pub(crate) fn begin(&self, user: &str, node: &str) -> Result<(), Problem> {
         let (drills, who, target) = (self.clone(), user.to_owned(), node.to_owned());
         self.start(user, node, move || drills.carry_out(&who, &target))
     }
 
-    /// `work` has a thread of its own, for which the server does not wait when it ends.
+    /// Runs `work` on a detached thread, which does not delay server shutdown.
     fn start(
         &self,
         user: &str,
@@ -114,7 +114,7 @@ impl Drills {
         })
     }
 
-    /// Notes how the drill that is under way goes.
+    /// Records the progress of the running drill.
     fn tell(&self, state: &str, text: &str) {
         if let Some(Latest { progress, .. }) = self.latest().as_mut() {
             state.clone_into(&mut progress.state);
@@ -137,7 +137,7 @@ mod tests {
         let own = drills.clone();
         let work = move || {
             own.tell("running", "Fencing node2");
-            // The test decides when it has ended.
+            // Block until the test ends the drill.
             let _ = ended.recv();
             own.tell("passed", "node2 is back");
         };
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!((&*progress.user, &*progress.state), ("ann", "passed"));
         assert_eq!(progress.steps, ["Fencing node2", "node2 is back"]);
 
-        // One that breaks off is not under way for ever. Another one may follow at once.
+        // An aborted drill does not stay running, so another can start immediately.
         while drills.start("bob", "node3", || {}).is_err() {
             std::thread::yield_now();
         }

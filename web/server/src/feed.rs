@@ -1,7 +1,7 @@
-//! What happens in the cluster, for those who watch.
+//! Live cluster events for subscribed clients.
 //!
-//! All streams of a user share one subscription to the daemon, which only tells what the user may know.
-//! The latest events are kept, so that a client that was cut off can go on where it was.
+//! All of a user's streams share one daemon subscription, which only delivers events visible to that user.
+//! Recent events are retained so that a disconnected client can resume.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -30,72 +30,72 @@ use utoipa::ToSchema;
 use crate::daemon::{self, Daemon};
 use crate::problem::Problem;
 
-/// Users who watch at the same time.
+/// Maximum concurrently subscribed users.
 const USERS_MAX: usize = 64;
-/// Streams of one user.
+/// Maximum streams per user.
 const OF_USER_MAX: usize = 32;
-/// Events that are kept for clients that come back.
+/// Events retained for clients that reconnect.
 const KEPT_MAX: usize = 1000;
-/// How long a stream lasts. Clients connect again, miss nothing, and show that they still may.
+/// Maximum stream duration. Clients then reconnect without missing events, which re-checks their
+/// authorization.
 const STREAM_MAX: Duration = Duration::from_secs(15 * 60);
-/// Events that may wait for a slow client before it is disconnected.
+/// Events queued for a slow client before it is disconnected.
 const WAITING_MAX: usize = 256;
-/// The largest event that is taken from the daemon.
+/// Maximum size of an event from the daemon.
 const EVENT_BYTES: usize = 1 << 20;
-/// How often streams without events show that they are alive.
+/// Keep-alive interval for idle streams.
 const BEAT: Duration = Duration::from_secs(15);
 /// How long events are collected after the last stream has ended.
 const LINGER: Duration = Duration::from_secs(60);
-/// The pause before another attempt to reach the daemon.
+/// Delay before reconnecting to the daemon.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The CIB changes many times in a row; this long after the first one it is looked at.
+/// Debounce delay between the first of a burst of CIB changes and reading the CIB.
 const SETTLE: Duration = Duration::from_millis(200);
-/// Changed elements that an event names.
+/// Maximum changed elements listed in an event.
 const ELEMENTS_MAX: usize = 100;
 
-/// Something that has happened.
+/// A cluster event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Event {
-    /// When, in milliseconds since the epoch.
+    /// The event time, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
-    /// The event itself.
+    /// The event details.
     #[serde(flatten)]
     pub(crate) what: What,
 }
 
-/// What has happened.
+/// The type and details of an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub(crate) enum What {
-    /// Nodes came or went.
+    /// Nodes joined or left.
     Membership {
         /// The members.
         members: Vec<String>,
         /// The nodes that left or were lost.
         lost: Vec<String>,
-        /// Whether this part of the cluster has quorum.
+        /// Whether this partition has quorum.
         quorate: bool,
     },
-    /// The members are being determined; nothing happens meanwhile.
+    /// A new membership is being formed; the cluster pauses meanwhile.
     Gathering {
         /// The reason.
         reason: String,
     },
     /// The configuration was changed.
     Configuration {
-        /// Its new version.
+        /// The new version.
         version: String,
-        /// Who changed it.
+        /// The author.
         user: String,
-        /// The user's program.
+        /// The client program.
         client: String,
-        /// The node that the change came from.
+        /// The originating node.
         node: String,
-        /// What was changed; only the first elements if there are many, and none for users to whom access rules
-        /// apply.
+        /// The changed elements. Truncated if there are many, and empty for users subject to ACLs.
         elements: Vec<Element>,
     },
-    /// Something happened to a resource.
+    /// A resource changed state.
     Resource {
         /// The resource.
         resource: String,
@@ -103,10 +103,10 @@ pub(crate) enum What {
         node: String,
         /// `started`, `stopped`, `promoted`, `demoted` or `failed`.
         change: String,
-        /// The node that it was on before, if it has moved.
+        /// The previous node, if the resource moved.
         #[serde(skip_serializing_if = "Option::is_none")]
         from: Option<String>,
-        /// Why it failed.
+        /// The failure reason.
         #[serde(skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
@@ -123,29 +123,29 @@ pub(crate) enum What {
         target: String,
         /// `reboot`, `off` or `on`.
         action: String,
-        /// The device that has confirmed it.
+        /// The device that confirmed the operation.
         device: Option<String>,
-        /// Why it failed.
+        /// The failure reason.
         error: Option<String>,
     },
-    /// A node can no longer be fenced by the others, or can again.
+    /// A node's fence readiness changed.
     FenceReadiness {
         /// The node.
         node: String,
         /// `Yes`, `Reduced`, `No` or `Unknown`.
         state: String,
     },
-    /// The daemon on this node cannot be reached, or can again.
+    /// The local daemon became unreachable or reachable.
     Daemon {
-        /// Whether it can.
+        /// Whether the daemon is reachable.
         reachable: bool,
-        /// Why not.
+        /// Why the daemon is unreachable.
         #[serde(skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
-    /// Events between the client's last one and the next are missing: it has to ask for the status.
+    /// Events since the client's last one are no longer available; it must fetch the status.
     Missed,
-    /// The client has not read fast enough, and is disconnected.
+    /// The client did not read fast enough and is disconnected.
     TooSlow,
 }
 
@@ -155,18 +155,18 @@ pub(crate) enum What {
 pub(crate) struct Element {
     /// `create`, `modify`, `move` or `delete`.
     pub(crate) change: String,
-    /// Its path, such as `/cib/configuration/resources/primitive[@id='vip']`.
+    /// The element's path, such as `/cib/configuration/resources/primitive[@id='vip']`.
     pub(crate) path: String,
 }
 
-/// An event as it is sent.
+/// Encodes a server-sent event.
 fn frame(id: Option<&str>, event: &Event) -> Bytes {
     let id = id.map_or_else(String::new, |id| format!("id: {id}\n"));
     let data = serde_json::to_string(event).unwrap_or_default();
     format!("{id}data: {data}\n\n").into()
 }
 
-/// All who watch.
+/// The feeds of all subscribed users.
 #[derive(Clone)]
 pub(crate) struct Feeds {
     daemon: Daemon,
@@ -175,12 +175,12 @@ pub(crate) struct Feeds {
 
 /// The events of one user.
 struct Feed {
-    /// The first part of all ids, so that those of an earlier feed are recognized.
+    /// Prefix of all event ids, to recognize ids from an earlier feed.
     begun_ms: u64,
     count: u64,
     latest: VecDeque<Bytes>,
     streams: Vec<Sink>,
-    /// When there was a stream last.
+    /// When the feed last had a stream.
     used: Instant,
 }
 
@@ -224,14 +224,14 @@ impl Feed {
         }
     }
 
-    /// A stream that begins after the event with this id.
+    /// Opens a stream that resumes after the event with this id.
     fn stream(&mut self, last: Option<&str>) -> Stream {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let too_slow = Arc::new(AtomicBool::new(false));
         let begun = Instant::now();
         self.streams.push(Sink { begun, sender, too_slow: Arc::clone(&too_slow) });
         self.used = Instant::now();
-        // The client sees at once that it is connected.
+        // Send something immediately, so that the client knows it is connected.
         let mut past = VecDeque::from([Bytes::from_static(b"retry: 2000\n\n")]);
         if let Some(last) = last {
             match self.missed_since(last) {
@@ -242,7 +242,7 @@ impl Feed {
         Stream { past, receiver, too_slow }
     }
 
-    /// How many events have followed, if all of them are still there.
+    /// The number of events after `last`, if all are still retained.
     fn missed_since(&self, last: &str) -> Option<usize> {
         let (begun_ms, number) = last.split_once('-')?;
         let number: u64 = number.parse().ok()?;
@@ -251,7 +251,7 @@ impl Feed {
     }
 }
 
-/// The body of a response that never ends on its own.
+/// A streaming response body.
 pub(crate) struct Stream {
     past: VecDeque<Bytes>,
     receiver: mpsc::Receiver<Bytes>,
@@ -287,7 +287,7 @@ impl Feeds {
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The events for a user, from now on or after the one with the id `last`.
+    /// Subscribes a user to events, from now or after the event with id `last`.
     ///
     /// # Errors
     /// If there are too many streams.
@@ -318,7 +318,7 @@ impl Feeds {
         }
     }
 
-    /// Whether somebody still watches; otherwise the feed is gone.
+    /// Whether the user still has subscribers; if not, the feed is removed.
     fn is_watched(&self, user: &str) -> bool {
         let mut feeds = self.lock();
         let Some(feed) = feeds.get_mut(user) else { return false };
@@ -330,7 +330,7 @@ impl Feeds {
         watched
     }
 
-    /// Passes on what the daemon says until nobody watches any more.
+    /// Forwards daemon events until there are no subscribers.
     async fn follow(self, user: String) {
         let mut reachable = true;
         while self.is_watched(&user) {
@@ -345,7 +345,7 @@ impl Feeds {
     }
 
     async fn subscribe(&self, user: &str, reachable: &mut bool) -> anyhow::Result<()> {
-        // What was connected before the state is read misses nothing.
+        // Subscribe before reading the state, so that no event is missed.
         let (mut events, _reader) = connect(Some(user)).await?;
         let read = self.daemon.run(user, |cluster| {
             let cib = cluster.cib()?;
@@ -381,7 +381,7 @@ impl Feeds {
                 () = settled => {
                     look = None;
                     let root = self.daemon.run(user, Cluster::cib_root).await?;
-                    // The event about a change may come just after the version that it has led to.
+                    // A change's event may arrive just after its version was read.
                     if Version::of(&root).config() != version || !elements.is_empty() {
                         version = Version::of(&root).config();
                         let elements = std::mem::take(&mut elements);
@@ -394,7 +394,7 @@ impl Feeds {
     }
 }
 
-/// The changed elements of the configuration; others are of the status.
+/// The changed configuration elements, excluding the status.
 fn configured(changes: &CibChanges) -> Vec<Element> {
     let all = changes.elements.iter().cloned();
     let all = all.map(|ElementChange { change, path }| Element { change, path });
@@ -412,8 +412,8 @@ fn changed(cib: &Doc, elements: Vec<Element>) -> What {
     }
 }
 
-/// The events of the daemon that a user may know, or this process; they end when the second value is
-/// dropped.
+/// Subscribes to the daemon's events as `user`, or as this process. Dropping the second value ends the
+/// subscription.
 pub(crate) async fn connect(
     user: Option<&str>,
 ) -> anyhow::Result<(mpsc::Receiver<crm_api::Event>, JoinSet<()>)> {
@@ -449,12 +449,12 @@ async fn receive(stream: &mut UnixStream) -> anyhow::Result<Response> {
     }
 }
 
-/// Where resources run, to tell that one has moved.
+/// Tracks resource locations to detect moves.
 #[derive(Default)]
 struct Places {
     /// Resources with their nodes.
     active: BTreeSet<(String, String)>,
-    /// The nodes that resources have left, and have not started anywhere since.
+    /// The last node of each resource that has stopped and not started elsewhere yet.
     left: BTreeMap<String, String>,
 }
 
@@ -470,7 +470,7 @@ impl Places {
         Places { active: active.collect(), left: BTreeMap::new() }
     }
 
-    /// What a client is told about an event of the daemon.
+    /// Converts a daemon event to a client event.
     fn told(&mut self, kind: EventKind) -> Option<What> {
         Some(match kind {
             EventKind::Membership { members, lost, quorate } => {
@@ -518,7 +518,7 @@ impl Places {
             }
             ("promote", 0) => "promoted",
             ("demote", 0) => "demoted",
-            // A first look at a resource that may be stopped, or promoted.
+            // A probe, which may find the resource stopped or promoted.
             ("monitor", _) if interval_ms == 0 => return None,
             ("monitor", 0 | 8) | (_, 0) => return None,
             _ => "failed",

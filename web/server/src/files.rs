@@ -1,12 +1,12 @@
-//! Files of the server's own folder.
+//! Files in the server's state directory.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::Path;
 
-/// Replaces a file: readers see the old one or the new one. It belongs to the owner of its folder, as
-/// root may write for the server. The directory is first marked with the format of this release.
+/// Replaces a file atomically. It gets its directory's owner, because root may write on the server's behalf.
+/// The directory is first marked with this release's format.
 pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;

@@ -1,5 +1,5 @@
-//! For load balancers and monitoring: whether the cluster works on this node, and whether a resource is
-//! active here. The status code tells; there is no login.
+//! Health checks for load balancers and monitoring: whether the cluster works on this node, and whether a
+//! resource is active here. The result is the status code; no login is needed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +20,16 @@ use crate::cached::Cached;
 use crate::daemon::Daemon;
 use crate::problem::Problem;
 
-/// How old an answer may be: load balancers ask often, and from many places.
+/// Cache lifetime, because many load balancers poll frequently.
 const AGE: Duration = Duration::from_millis(250);
 
-/// What this node knows.
+/// A snapshot of this node's state.
 pub(crate) struct Seen {
     info: Info,
     view: Overview,
 }
 
-/// What the handlers share.
+/// State shared by the handlers.
 #[derive(Clone)]
 pub(crate) struct Look {
     daemon: Daemon,
@@ -45,14 +45,14 @@ impl Look {
     }
 }
 
-/// What this node can say about itself.
+/// This node's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Health {
     /// The node.
     pub(crate) node: String,
-    /// Whether it is a member of the cluster.
+    /// Whether the node is a cluster member.
     pub(crate) member: bool,
-    /// Whether its part of the cluster has quorum.
+    /// Whether the node's partition has quorum.
     pub(crate) quorate: bool,
     /// The DC, if there is one.
     pub(crate) dc: Option<String>,
@@ -94,28 +94,27 @@ pub(crate) async fn health(
     Ok((status(health.is_good()), Json(health)))
 }
 
-/// Which resource is asked about.
+/// The resource to check.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Which {
-    /// Its id; that of a clone or of the resource in it.
+    /// The id of the resource. For a clone, either its own id or its child's.
     resource: String,
 }
 
-/// What a resource does on this node.
+/// A resource's role on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Part {
     /// The node.
     pub(crate) node: String,
     /// The resource.
     pub(crate) resource: String,
-    /// `Started`, `Promoted` or `Unpromoted`; `null` if it is not active here, or if this node is not a
-    /// working member of the cluster.
+    /// `Started`, `Promoted` or `Unpromoted`; `null` if the resource is not active here, or this node is not
+    /// a working cluster member.
     pub(crate) role: Option<String>,
 }
 
-/// Whether clients that write belong to this node: the resource is promoted here, or it is active here
-/// and is none that is promoted.
+/// Whether to route writes to this node: the resource is promoted here, or is active here and not promotable.
 #[utoipa::path(get, path = "/primary", operation_id = "primary", tag = "health", params(Which), responses(
     (status = 200, description = "They do", body = Part),
     (status = 404, description = "There is no such resource", body = Problem),
@@ -128,8 +127,8 @@ pub(crate) async fn primary(
     part(&look, which, |role| matches!(role, Role::Promoted | Role::Started)).await
 }
 
-/// Whether clients that only read belong to this node: the resource is active here, and not promoted
-/// although it could be.
+/// Whether to route read-only clients to this node: the resource is promotable and active here, but not
+/// promoted.
 #[utoipa::path(get, path = "/replica", operation_id = "replica", tag = "health", params(Which), responses(
     (status = 200, description = "They do", body = Part),
     (status = 404, description = "There is no such resource", body = Problem),
@@ -153,7 +152,7 @@ async fn part(
         let text = format!("there is no resource '{resource}'");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
-    // What a node without the others knows may be outdated.
+    // A partitioned node's state may be stale.
     let role = role.filter(|_| Health::of(&seen.info).is_good());
     let good = role.is_some_and(wanted);
     let role = role.map(|role| format!("{role:?}"));
@@ -176,7 +175,7 @@ fn role_of(view: &Overview, rsc: &RscView, node: usize) -> Option<Role> {
             let active = rsc.nodes.contains(&node) && !rsc.failed;
             active.then(|| role(view, rsc))
         }
-        // A group is there if all of it is.
+        // A group is active only if all its members are.
         ResourceKind::Group => parts.by_ref().collect::<Option<Vec<Role>>>()?.into_iter().min(),
         _ => parts.flatten().max(),
     }

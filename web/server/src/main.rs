@@ -1,9 +1,8 @@
-//! `systole-web`: the cluster over HTTP, for people, programs, load balancers and Prometheus.
+//! `systole-web`: HTTP access to the cluster for users, programs, load balancers and Prometheus.
 //!
-//! It runs as an unprivileged process beside the daemon and reaches it through its socket only
-//! ([`daemon`]). Each request acts for the user who has logged in ([`access`]), so what he may see and
-//! change follows from the access rules of the CIB. What is asked and done is the code of the
-//! `systole` verbs (`cli/operator`).
+//! It runs as an unprivileged process and reaches the daemon only through its socket ([`daemon`]). Each
+//! request impersonates the logged-in user ([`access`]), so the CIB's ACLs determine what that user may see
+//! and change. Queries and actions reuse the code of the `systole` verbs (`cli/operator`).
 //!
 //! ```text
 //! connections ── router ──┬── pages     HTML for browsers
@@ -12,23 +11,22 @@
 //!                         └── metrics   for Prometheus
 //! ```
 //!
-//! On its own, it asks other clusters for their status ([`clusters`]), and tells a collector what this one
-//! has done ([`traces`]).
+//! In the background it polls other clusters for their status ([`clusters`]) and exports this cluster's
+//! transitions to a collector ([`traces`]).
 //!
 //! # Adding pages
 //!
-//! A page is a handler in [`pages`], which is merged into the router by `pages::routes`. It gets
+//! A page is a handler in [`pages`], which is merged into the router by `pages::routes`. It can use:
 //!
-//! - `user: access::User` for whoever is logged in; `Result<access::User, Problem>` to send others to
-//!   the login form instead of an error. Forms need no token against forgery: the extractor refuses
-//!   what another site has sent;
+//! - `user: access::User` for the logged-in user, or `Result<access::User, Problem>` to redirect other
+//!   visitors to the login form. Forms need no CSRF token, because the extractor rejects cross-site requests;
 //! - `State(app): State<App>`, whose `app.daemon.run(&user.name, |cluster| …)` runs the functions of
-//!   `cli_operator`, for example `cli_operator::status::of`. Functions of [`api`] that return the same
-//!   data as JSON can be called as well;
-//! - `access::log_in` and `access::log_out` to begin and end a session from a form.
+//!   `cli_operator`, for example `cli_operator::status::of`. The [`api`] functions that return the same data
+//!   as JSON can also be called;
+//! - `access::log_in` and `access::log_out` to start and end a session from a form.
 //!
-//! Scripts and style sheets have to be files of their own (`pages` serves them from memory): the
-//! content security policy forbids those inside of a page.
+//! Scripts and style sheets must be separate files (`pages` serves them from memory), because the content
+//! security policy forbids inline ones.
 
 #![forbid(unsafe_code)]
 
@@ -72,7 +70,7 @@ use crate::traces::Collector;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    // The journal has its own time.
+    // The journal adds its own timestamps.
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
     match std::env::var_os("JOURNAL_STREAM") {
         Some(_) => log.without_time().init(),
@@ -102,7 +100,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes the manual page of a command, and those of the commands below it.
+/// Writes the manual pages of a command and its subcommands.
 fn write_pages(command: &clap::Command, folder: &Path) -> anyhow::Result<()> {
     let page = clap_mangen::Man::new(command.clone()).section("8");
     let written = page.generate_to(folder);
@@ -150,7 +148,7 @@ fn serve(settings: settings::Settings) -> anyhow::Result<()> {
             app.traces.send_to(collector)?;
         }
         let router = router::of(app, settings.open_metrics);
-        // Only systemd waits for this.
+        // Only relevant under systemd.
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
         connections::serve(listener, tls, router).await
     })

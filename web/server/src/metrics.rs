@@ -1,8 +1,8 @@
 //! `/metrics`, for Prometheus.
 //!
-//! Names and labels that begin with `ha_cluster_` are those of ClusterLabs' `ha_cluster_exporter`, so
-//! that its dashboards work. Ours begin with `systole_`. All values are read when they are asked for;
-//! only the histograms are collected, from the histories of the cluster.
+//! Names and labels starting with `ha_cluster_` match ClusterLabs' `ha_cluster_exporter`, so that its
+//! dashboards work. Systole's own start with `systole_`. Values are read at scrape time; only the histograms
+//! are accumulated, from the cluster's history.
 
 mod drbd;
 mod ring;
@@ -42,19 +42,19 @@ use crate::traces::Traces;
 use statistics::Statistics;
 use timings::Timings;
 
-/// How old the values may be.
+/// Cache lifetime of the values.
 const AGE: Duration = Duration::from_secs(1);
-/// Entries of the history that are read for the histograms.
+/// Number of history entries read for the histograms.
 const HISTORY: u32 = 200;
-/// What Pacemaker calls infinite.
+/// Pacemaker's `INFINITY` score.
 const INFINITY: i32 = 1_000_000;
 
-/// What the handler needs.
+/// The handler's state.
 #[derive(Clone)]
 pub(crate) struct Source {
     daemon: Daemon,
     access: Arc<Access>,
-    /// Whether no login is needed.
+    /// Whether metrics are served without a login.
     open: bool,
     latest: Arc<Cached<String>>,
     timings: Arc<Timings>,
@@ -109,7 +109,7 @@ pub(crate) async fn metrics(
     Ok(([(header::CONTENT_TYPE, HeaderValue::from_static(kind))], text.to_string()))
 }
 
-/// What the metrics are made of.
+/// The raw data for the metrics.
 struct Collected {
     info: Info,
     cib: Arc<Doc>,
@@ -117,7 +117,7 @@ struct Collected {
     readiness: Vec<Readiness>,
     absences: Vec<Absence>,
     transitions: Vec<Transition>,
-    /// Nodes that are being fenced.
+    /// Number of nodes being fenced.
     fencing: usize,
     drbd: Vec<drbd::Resource>,
     statistics: Statistics,
@@ -415,7 +415,7 @@ fn configuration(to: &mut Registry, cib: &Doc) {
     many(to, "ha_cluster_pacemaker_location_constraints", help, scores);
 }
 
-/// The time in a text such as `Fri Oct 18 11:48:22 2019`, which is in UTC.
+/// Parses a UTC timestamp such as `Fri Oct 18 11:48:22 2019`.
 fn seconds_of(text: &str) -> Option<i64> {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
@@ -539,7 +539,7 @@ mod tests {
         types.filter_map(|line| line.split(' ').next()).collect()
     }
 
-    /// In the exporter's documentation, except for those about the exporter itself.
+    /// The metrics in the exporter's documentation, except those about the exporter itself.
     const PUBLISHED: &str = "pacemaker_config_last_change pacemaker_fail_count \
         pacemaker_location_constraints pacemaker_migration_threshold pacemaker_nodes \
         pacemaker_node_attributes pacemaker_resources pacemaker_stonith_enabled corosync_member_votes \
@@ -564,7 +564,7 @@ mod tests {
         assert!(text.contains("\nsystole_up 0.0\n") && text.ends_with("# EOF\n"), "{text}");
     }
 
-    /// Names in the rules and dashboards that are metrics of ours.
+    /// The Systole metrics referenced by the rules and dashboards.
     fn named(text: &str) -> Vec<&str> {
         let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         words

@@ -1,7 +1,7 @@
-//! The console: pages for browsers.
+//! The web console.
 //!
-//! They are made here as HTML and work without scripts. The only one (`static/console.js`) shows
-//! changes without a reload. How to add a page is described at the top of `main.rs`.
+//! Pages are rendered on the server and work without scripts. The only script (`static/console.js`) shows
+//! changes without a reload. See the top of `main.rs` for how to add a page.
 
 mod action;
 mod clusters;
@@ -25,7 +25,6 @@ use axum::routing::{get, post};
 
 use crate::app::App;
 
-/// The pages.
 pub(crate) fn routes() -> Router<App> {
     let style = file("text/css", include_str!("../static/console.css"));
     let script = file("text/javascript", include_str!("../static/console.js"));

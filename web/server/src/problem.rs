@@ -1,4 +1,4 @@
-//! Errors, as the client gets them (RFC 9457).
+//! Error responses (RFC 9457).
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crm_api::exit;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Why a request was not carried out. Sent as `application/problem+json`.
+/// Why a request failed. Sent as `application/problem+json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Problem {
     /// The HTTP status.
@@ -18,7 +18,7 @@ pub(crate) struct Problem {
     pub(crate) title: String,
     /// What happened and why.
     pub(crate) detail: String,
-    /// What to do about it, unless the detail says so.
+    /// The remedy, unless the detail includes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<String>,
 }
@@ -63,11 +63,11 @@ impl From<crm_ipc::Error> for Problem {
         let status = match error.exit_code() {
             exit::INSUFFICIENT_PRIVILEGES => StatusCode::FORBIDDEN,
             exit::NOSUCH => StatusCode::NOT_FOUND,
-            // It exists already, was changed by somebody else, or must not be interrupted now.
+            // Already exists, changed concurrently, or must not be interrupted now.
             103 | 107 | 108 => StatusCode::CONFLICT,
             exit::DISCONNECT | exit::QUORUM | exit::BUSY => StatusCode::SERVICE_UNAVAILABLE,
             exit::TIMEOUT => StatusCode::GATEWAY_TIMEOUT,
-            // It is of another release.
+            // The daemon is from another release.
             76 => StatusCode::BAD_GATEWAY,
             _ => StatusCode::UNPROCESSABLE_ENTITY,
         };
@@ -75,11 +75,10 @@ impl From<crm_ipc::Error> for Problem {
     }
 }
 
-/// What the code of the verbs refuses is a mistake in the request; what the daemon says has its own
-/// status.
+/// Errors from the verb code are request errors; daemon errors have their own status.
 impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
-        // Some errors say themselves what has caused them.
+        // Some errors already include their cause.
         let mut text = error.to_string();
         for cause in error.chain().skip(1).map(ToString::to_string) {
             if !text.contains(&cause) {

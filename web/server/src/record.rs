@@ -1,16 +1,16 @@
-//! The record of changes, transitions and absences on this node, and what all members have logged.
+//! This node's history of changes, transitions and outages, and the logs of all members.
 
 use cli_operator::Cluster;
 use crm_api::{NodeLog, Request, Response};
 use crm_history::{Entry, Transition};
 
-/// How many entries are read to see how long operations take.
+/// Number of entries read to estimate operation durations.
 pub(crate) const RECENT: u32 = 300;
 
-/// The newest entries with this id, or of all, the last one at the end.
+/// The most recent entries, optionally only those with this id, oldest first.
 ///
 /// # Errors
-/// If the daemon cannot be asked, or the user may not see them.
+/// If the daemon is unreachable or the user may not see them.
 pub(crate) fn entries(
     cluster: &mut Cluster,
     id: Option<String>,
@@ -19,10 +19,10 @@ pub(crate) fn entries(
     read(&cluster.ask(Request::History { id, limit })?)
 }
 
-/// The newest entries, the last one at the end; `None` if the user may not see them.
+/// The most recent entries, oldest first; `None` if the user may not see them.
 ///
 /// # Errors
-/// If the daemon cannot be asked.
+/// If the daemon is unreachable.
 pub(crate) fn newest(cluster: &mut Cluster, limit: u32) -> anyhow::Result<Option<Vec<Entry>>> {
     let answer = cluster.ask_if_allowed(Request::History { id: None, limit })?;
     answer.as_ref().map(read).transpose()
@@ -31,16 +31,16 @@ pub(crate) fn newest(cluster: &mut Cluster, limit: u32) -> anyhow::Result<Option
 /// The entry with this id, if the user may see it.
 ///
 /// # Errors
-/// If the daemon cannot be asked.
+/// If the daemon is unreachable.
 pub(crate) fn one(cluster: &mut Cluster, id: String) -> anyhow::Result<Option<Entry>> {
     let answer = cluster.ask_if_allowed(Request::History { id: Some(id), limit: 1 })?;
     Ok(answer.as_ref().map(read).transpose()?.and_then(|mut found| found.pop()))
 }
 
-/// What each node has logged in some time, in milliseconds since the epoch.
+/// Each node's log messages in a time range, in milliseconds since the epoch.
 ///
 /// # Errors
-/// If the daemon cannot be asked, or the user may not see it.
+/// If the daemon is unreachable or the user may not see the logs.
 pub(crate) fn logs(
     cluster: &mut Cluster,
     from_ms: u64,
@@ -65,7 +65,7 @@ pub(crate) fn transitions(entries: Vec<Entry>) -> Vec<Transition> {
     entries.into_iter().filter_map(transition).collect()
 }
 
-/// How long an operation usually takes, and how long it took at worst, in milliseconds.
+/// An operation's typical and worst-case duration, in milliseconds.
 pub(crate) fn durations(
     record: &[Entry],
     resource: &str,

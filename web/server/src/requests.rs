@@ -1,4 +1,4 @@
-//! What requests to servers on other hosts have in common.
+//! Shared code for outgoing HTTP requests.
 
 use std::fs;
 use std::net::IpAddr;
@@ -11,19 +11,19 @@ use tokio_rustls::rustls::Error as TlsError;
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::{Agent, Error};
 
-/// How long a server may take to accept a connection.
+/// Connect timeout.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
-/// How long a request may take in all.
+/// Overall request timeout.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
-/// Makes requests to servers that have one of these certificates, or one that is signed with them.
+/// An HTTP agent that trusts these certificates and those signed by them.
 pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(crm_ipc::remote::provider())
         .root_certs(RootCerts::new_with_certs(trusted));
     let config = Agent::config_builder()
         .tls_config(tls.build())
-        // Requests contain secrets, which are for that server and nobody else.
+        // Requests contain secrets, so never use a proxy or follow redirects.
         .proxy(None)
         .max_redirects(0)
         .max_redirects_will_error(false)
@@ -34,10 +34,10 @@ pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
     config.into()
 }
 
-/// Reads a file with certificates.
+/// Reads a certificate file.
 ///
 /// # Errors
-/// If there are none.
+/// If it contains no certificates.
 pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<Certificate<'static>>> {
     let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let all: Vec<Certificate<'static>> = parse_pem(&text)
@@ -50,13 +50,13 @@ pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<Certificate<'stati
     Ok(all)
 }
 
-/// Whether a server is on this host, so that nobody else reads what is sent to it.
+/// Whether a server is on this host, so that traffic to it cannot be intercepted.
 pub(crate) fn is_here(uri: &Uri) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Why there is no answer; `trust` is the setting with the certificates.
+/// Describes a request failure; `trust` names the setting for trusted certificates.
 pub(crate) fn reason(error: &Error, trust: &str) -> String {
     let tls = match error {
         Error::Io(error) => error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>()),

@@ -1,4 +1,4 @@
-//! Puts the parts together, with what applies to all of them.
+//! The top-level router and its middleware.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use crate::app::App;
 use crate::problem::Problem;
 use crate::{api, health, metrics, pages};
 
-/// The most bytes that a request may have.
+/// Maximum request body size.
 const BODY_BYTES: usize = 4 << 20;
-/// How long a request may take until its response begins.
+/// Timeout until a response starts.
 const REQUEST_TIME: Duration = Duration::from_secs(60);
 
 const HEADERS: [(HeaderName, &str); 6] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::X_FRAME_OPTIONS, "DENY"),
-    // Not `no-referrer`: browsers would no longer say where a form comes from.
+    // Not `no-referrer`, with which browsers would omit the origin of form submissions.
     (header::REFERRER_POLICY, "same-origin"),
     (
         header::CONTENT_SECURITY_POLICY,
@@ -31,7 +31,7 @@ const HEADERS: [(HeaderName, &str); 6] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-/// Everything that is served.
+/// Builds the router with all routes.
 pub(crate) fn of(app: App, open_metrics: bool) -> Router {
     Router::new()
         .merge(pages::routes())
@@ -49,7 +49,7 @@ async fn nothing(request: Request) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, text).remedy("see /api/v1/openapi.json")
 }
 
-/// Limits the time, and adds the headers that protect browsers. A handler may set its own.
+/// Applies the timeout and adds security headers. A handler may override them.
 async fn guard(request: Request, next: Next) -> Response {
     let response = tokio::time::timeout(REQUEST_TIME, next.run(request)).await;
     let mut response = response.unwrap_or_else(|_| {

@@ -16,23 +16,23 @@ pub(crate) struct Cli {
     pub(crate) command: Option<Command>,
 }
 
-/// Commands for the running server, and for those who make the package.
+/// Subcommands for server administration and packaging.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Manage the API tokens of this node
     #[command(subcommand)]
     Token(Verb),
-    /// Write the manual pages of this program to a folder
+    /// Write the manual pages of this program to a directory
     #[command(hide = true)]
     Man {
-        /// The folder
+        /// The output directory
         #[arg(long, value_name = "FOLDER")]
         all: PathBuf,
     },
     /// Print a completion script for a shell
     #[command(hide = true)]
     Completion {
-        /// Which shell
+        /// The shell
         shell: clap_complete::Shell,
     },
 }
@@ -43,10 +43,10 @@ pub(crate) enum Verb {
     Create {
         /// The user whose permissions apply, a member of the group haclient
         user: String,
-        /// What it is for
+        /// A note on the token's purpose
         #[arg(long, default_value = "")]
         note: String,
-        /// After how many days it expires
+        /// Days until the token expires
         #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..=3650))]
         days: u16,
     },
@@ -54,7 +54,7 @@ pub(crate) enum Verb {
     List,
     /// Revoke a token
     Revoke {
-        /// Its id, as listed
+        /// The token id, as listed
         id: String,
     },
 }
@@ -62,43 +62,42 @@ pub(crate) enum Verb {
 /// The settings of the server.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Settings {
-    /// Address and port to listen at
+    /// Address and port to listen on
     #[arg(long, default_value = "[::]:7630")]
     pub(crate) listen: SocketAddr,
     /// Whether connections are encrypted
     #[arg(long, value_enum, default_value_t = Tls::On)]
     pub(crate) tls: Tls,
-    /// Send passwords in plain text over the network, because something in front of this server
-    /// encrypts (with --tls off)
+    /// Allow unencrypted passwords on the network, because a proxy in front of this server terminates TLS
+    /// (with --tls off)
     #[arg(long)]
     pub(crate) plain_text: bool,
-    /// The server's certificate with its chain, in PEM format (default: one that it makes itself)
+    /// The server's certificate chain, in PEM format (default: a self-signed certificate)
     #[arg(long, requires = "key")]
     pub(crate) certificate: Option<PathBuf>,
-    /// The key of the certificate, in PEM format
+    /// The certificate's private key, in PEM format
     #[arg(long, requires = "certificate")]
     pub(crate) key: Option<PathBuf>,
-    /// Show metrics to everybody who reaches this server, without a login
+    /// Serve metrics without a login
     #[arg(long)]
     pub(crate) open_metrics: bool,
-    /// Send traces of what the cluster does to this OpenTelemetry collector, such as
-    /// http://collector:4318
+    /// Export traces of cluster transitions to this OpenTelemetry collector, such as http://collector:4318
     ///
-    /// They are sent by HTTP to /v1/traces below this address. Each server only sends those of the time when
-    /// its node is the DC, so all nodes need this option, or one of the environment variables
-    /// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT and OTEL_EXPORTER_OTLP_ENDPOINT. OTEL_EXPORTER_OTLP_HEADERS has
-    /// further headers, such as a login, and OTEL_EXPORTER_OTLP_CERTIFICATE a file with the certificates to
-    /// trust.
+    /// Traces are sent over HTTP to /v1/traces under this URL. Each server exports only while its node is the
+    /// DC, so all nodes need this option or one of the environment variables
+    /// OTEL_EXPORTER_OTLP_TRACES_ENDPOINT and OTEL_EXPORTER_OTLP_ENDPOINT. OTEL_EXPORTER_OTLP_HEADERS sets
+    /// additional headers, such as credentials, and OTEL_EXPORTER_OTLP_CERTIFICATE a file with the
+    /// certificates to trust.
     #[arg(long, value_name = "URL")]
     pub(crate) otlp: Option<String>,
-    /// A file that lists other clusters, which the console shows as well
+    /// A file that lists other clusters to show in the console
     ///
-    /// Each has a line with its name in brackets. Below it are 'url = https://HOST:7630' for each of
-    /// its web servers, 'token_file = PATH' with a token that 'systole web token create' has made
-    /// there, and 'ca_file = PATH' with the certificates of these servers.
+    /// Each cluster starts with its name in brackets, followed by 'url = https://HOST:7630' for each of its
+    /// web servers, 'token_file = PATH' with a token from 'systole web token create' on that cluster, and
+    /// 'ca_file = PATH' with the certificates of these servers.
     #[arg(long, value_name = "FILE")]
     pub(crate) clusters: Option<PathBuf>,
-    /// The folder for API tokens and the certificate that is made here
+    /// The directory for API tokens and the generated certificate
     #[arg(long, global = true, default_value = "/var/lib/systole-web")]
     pub(crate) state_dir: PathBuf,
 }
@@ -106,14 +105,14 @@ pub(crate) struct Settings {
 /// Whether connections use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tls {
-    /// All of them
+    /// Encrypt all connections
     On,
-    /// None: only for addresses of this host, unless --plain-text is given
+    /// No encryption: only for addresses of this host, unless --plain-text is given
     Off,
 }
 
 impl Settings {
-    /// Refuses to send passwords in plain text over a network that nobody has vouched for.
+    /// Rejects unencrypted passwords on a network unless explicitly allowed.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         ensure!(
             self.tls == Tls::On || self.plain_text || self.listen.ip().is_loopback(),

@@ -1,4 +1,4 @@
-//! The certificate of the server, and connections with TLS.
+//! The server certificate and TLS setup.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,15 +15,14 @@ use tracing::info;
 use crate::files;
 use crate::settings::{Settings, Tls};
 
-/// The files that TLS needs. They are read for each connection, so that a renewed certificate is used
-/// at once.
+/// The TLS files. They are reread for each connection, so a renewed certificate takes effect immediately.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     certificate: PathBuf,
     key: PathBuf,
 }
 
-/// Checks the configured certificate, or makes one at the first start. `None` if there is no TLS.
+/// Checks the configured certificate, or generates one on first start. Returns `None` if TLS is off.
 pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<Option<Arc<Files>>> {
     settings.check()?;
     if settings.tls == Tls::Off {
@@ -40,7 +39,7 @@ pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<Option<Arc<Files>>>
     Ok(Some(Arc::new(files)))
 }
 
-/// The certificate that was made here; it is made if there is none yet.
+/// The self-signed certificate, generated if it does not exist yet.
 fn own(folder: &Path) -> anyhow::Result<Files> {
     let files = Files { certificate: folder.join("own.crt"), key: folder.join("own.key") };
     if files.certificate.exists() {
@@ -49,7 +48,7 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
     let made = crm_certificate::make(&names(), Date::now().epoch())
         .map_err(|_| anyhow!("cannot make a certificate: the system has no random numbers"))?;
     let write = || {
-        // The certificate is written last: if it is there, so is its key.
+        // Write the certificate last, so that its presence implies the key's.
         files::write(&files.key, 0o600, &crm_certificate::pem("PRIVATE KEY", &made.key))?;
         files::write(
             &files.certificate,
@@ -64,7 +63,7 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
     Ok(files)
 }
 
-/// What this host may be called by: its name, and its addresses.
+/// This host's name and addresses.
 fn names() -> Vec<String> {
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
@@ -83,7 +82,7 @@ fn names() -> Vec<String> {
 }
 
 impl Files {
-    /// What accepts a connection.
+    /// Builds the TLS acceptor.
     pub(crate) fn acceptor(&self) -> anyhow::Result<TlsAcceptor> {
         let at = self.certificate.display();
         let chain = CertificateDer::pem_file_iter(&self.certificate)

@@ -1,7 +1,7 @@
-//! API tokens: for programs, which cannot log in with a password.
+//! API tokens, for programs that cannot log in with a password.
 //!
-//! A token acts for a user, and is valid on the nodes that have its entry in `tokens.json`. The file
-//! has its hash only. A plain hash is enough: nobody can guess 256 random bits.
+//! A token acts as a user and is valid on the nodes that have its entry in `tokens.json`. The file stores
+//! only its hash. A plain hash suffices, because 256 random bits cannot be guessed.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -18,32 +18,32 @@ use subtle::ConstantTimeEq;
 
 use crate::files;
 
-/// What all tokens begin with, so that they are recognized where they do not belong.
+/// Prefix of all tokens, so that leaked ones can be recognized.
 const PREFIX: &str = "systole";
-/// The number of tokens that may exist.
+/// Maximum number of tokens.
 const TOKENS_MAX: usize = 1000;
 
-/// A token, as the server keeps it.
+/// A stored token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Token {
     /// The public part of the token.
     pub(crate) id: String,
     /// The user whose permissions apply.
     pub(crate) user: String,
-    /// What it is for.
+    /// The token's purpose.
     pub(crate) note: String,
-    /// When it ceases to be valid, in seconds since the epoch.
+    /// Expiry time, in seconds since the epoch.
     pub(crate) expires_s: i64,
     hash: String,
 }
 
-/// The tokens in a file, which is read again when it has changed.
+/// The token file, reloaded when it changes.
 pub(crate) struct Tokens {
     path: PathBuf,
     read: Mutex<(Option<Version>, Vec<Token>)>,
 }
 
-/// Each writer makes a new file.
+/// Identifies a version of the file; every write creates a new file.
 type Version = (u64, i64, i64);
 
 fn hex(bytes: &[u8]) -> String {
@@ -70,7 +70,7 @@ impl Tokens {
         self.path.parent().unwrap_or(Path::new("."))
     }
 
-    /// All tokens, also those that have expired.
+    /// All tokens, including expired ones.
     pub(crate) fn all(&self) -> anyhow::Result<Vec<Token>> {
         crm_stored::WEB.check(self.directory())?;
         let text = match fs::read(&self.path) {
@@ -81,7 +81,7 @@ impl Tokens {
         all.with_context(|| format!("{} is damaged", self.path.display()))
     }
 
-    /// Changes the file while nobody else does.
+    /// Modifies the file under an exclusive lock.
     fn change<T>(
         &self,
         change: impl FnOnce(&mut Vec<Token>) -> anyhow::Result<T>,
@@ -99,7 +99,7 @@ impl Tokens {
         Ok(result)
     }
 
-    /// Makes a token; it is returned here and nowhere else.
+    /// Creates a token. Its secret is only available from this return value.
     pub(crate) fn create(&self, user: &str, note: &str, days: u16) -> anyhow::Result<String> {
         let (id, secret) = (random(4)?, random(32)?);
         let now = Date::now().epoch();

@@ -1,7 +1,7 @@
-//! Tells an OpenTelemetry collector what the cluster has done: each transition is a trace.
+//! Exports each transition as a trace to an OpenTelemetry collector.
 //!
-//! All nodes record all transitions. The server on the DC sends them, so that each is sent once. While
-//! the collector does not take them, they wait here.
+//! All nodes record all transitions, but only the server on the DC exports them, so each is sent once. Traces
+//! are queued while the collector is unavailable.
 
 mod collector;
 mod otlp;
@@ -27,36 +27,35 @@ use collector::Trouble;
 
 pub(crate) use collector::Collector;
 
-/// How often the thread wakes up.
+/// Polling interval.
 const LOOK: Duration = Duration::from_secs(5);
-/// How many of the newest entries of the record are read. Mostly these have all that is new.
+/// Number of recent history entries read first, which usually covers all new ones.
 const FEW: u32 = 20;
-/// How many are read if they do not.
+/// Number of entries read if that is not enough.
 const ENTRIES: u32 = 300;
-/// The most bytes of traces that wait for the collector.
+/// Maximum bytes of queued traces.
 const WAITING_MAX: usize = 16 << 20;
-/// For how long traces are sent until the next look.
+/// Maximum time spent sending before the next poll.
 const SENDING: Duration = Duration::from_secs(10);
-/// The longest pause after the collector has taken nothing. The first one is [`LOOK`], and each is twice as
-/// long as the one before.
+/// Maximum backoff after a failed export. The backoff starts at [`LOOK`] and doubles.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The pause before another attempt to hear events of the daemon.
+/// Delay before resubscribing to the daemon's events.
 const LISTEN_AGAIN: Duration = Duration::from_secs(2);
 
-/// The traces that this server sends.
+/// The trace exporter.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traces {
     dropped: Counter,
 }
 
 impl Traces {
-    /// Adds what is known about them to the metrics.
+    /// Adds the exporter's metrics.
     pub(crate) fn register(&self, to: &mut Registry) {
         let help = "Traces that the collector has refused, or not taken before there were too many";
         to.register("systole_traces_dropped", help, self.dropped.clone());
     }
 
-    /// Tells this collector what happens from now on, for as long as this process runs.
+    /// Exports all further transitions to this collector for the lifetime of the process.
     pub(crate) fn send_to(&self, collector: Collector) -> anyhow::Result<()> {
         info!("traces are sent to {} while this node is the DC", collector.address());
         let ended = Arc::new(AtomicU64::default());
@@ -77,11 +76,11 @@ impl Traces {
     }
 }
 
-/// Changes the number whenever a transition has ended, or may have.
+/// Increments the counter whenever a transition may have ended.
 async fn count_ended(ended: Arc<AtomicU64>) {
     loop {
         if let Ok((mut events, _reader)) = connect(None).await {
-            // Nobody has told what happened before.
+            // Events before this subscription were missed.
             ended.fetch_add(1, Ordering::Relaxed);
             while let Some(event) = events.recv().await {
                 if matches!(event.kind, EventKind::TransitionEnded { .. }) {
@@ -100,17 +99,17 @@ struct Sender {
     collector: Collector,
     dropped: Counter,
     last: Last,
-    /// Requests, the oldest first.
+    /// Queued requests, oldest first.
     waiting: VecDeque<String>,
-    /// The pause after the next failure.
+    /// The backoff after the next failure.
     pause: Duration,
-    /// Nothing is sent before.
+    /// Earliest time for the next send.
     next: Instant,
-    /// What the log says about them.
+    /// The export state last logged.
     fate: Fate,
 }
 
-/// What becomes of traces.
+/// The state of the export.
 #[derive(PartialEq, Eq)]
 enum Fate {
     Taken,
@@ -126,7 +125,7 @@ impl Sender {
             if self.next <= Instant::now() {
                 self.send();
             }
-            // The daemon tells that a transition has ended a moment before the record has it.
+            // The daemon reports the end of a transition shortly before it is in the history.
             thread::sleep(LOOK);
             if ended != looked {
                 match self.look() {
@@ -137,7 +136,7 @@ impl Sender {
         }
     }
 
-    /// Makes traces of what has been recorded since the last look.
+    /// Builds traces for the transitions recorded since the last poll.
     fn look(&mut self) -> anyhow::Result<()> {
         let mut cluster = Cluster::over(Client::connect()?);
         let (mut all, mut known, mut more) = self.newest(&mut cluster, FEW)?;
@@ -170,8 +169,8 @@ impl Sender {
         Ok(())
     }
 
-    /// The transitions among this many of the newest entries, how many of them need no further look, and
-    /// whether there are older entries.
+    /// The transitions among this many recent entries, how many of them are already processed, and whether
+    /// older entries exist.
     fn newest(
         &self,
         cluster: &mut Cluster,
@@ -236,14 +235,15 @@ impl Sender {
     }
 }
 
-/// The last transition that needs no further look.
+/// The last processed transition.
 struct Last {
     ended_ms: u64,
     id: String,
 }
 
 impl Last {
-    /// How many of these transitions need none. It may itself no longer be among them.
+    /// How many of these transitions are already processed. The last processed one may no longer be in the
+    /// list.
     fn position(&self, all: &[Transition]) -> usize {
         let same = |known: &Transition| known.ended_ms == self.ended_ms && known.id == self.id;
         all.iter().rposition(same).map_or_else(
@@ -253,10 +253,11 @@ impl Last {
     }
 }
 
-/// The transitions that a node has to tell about, of those from the position `known` on; and the position
-/// up to which that is decided.
+/// The transitions from position `known` on that a node must export, and the position up to which that is
+/// decided.
 ///
-/// It is those that it has directed as the DC. If a DC was lost, the next one tells how far it had come.
+/// A node exports the transitions that it directed as the DC. If a DC was lost, its successor exports the
+/// unfinished one.
 fn own(all: &[Transition], known: usize, node: &str) -> (Vec<usize>, usize) {
     let (mut own, mut settled) = (Vec::new(), known);
     for part in all[known..].split_inclusive(|known| known.outcome != Outcome::Lost) {
@@ -270,7 +271,7 @@ fn own(all: &[Transition], known: usize, node: &str) -> (Vec<usize>, usize) {
     (own, settled)
 }
 
-/// Drops the oldest requests until the rest has no more than this many bytes. Returns their number.
+/// Drops the oldest requests until at most `max` bytes remain. Returns the number dropped.
 fn make_room(waiting: &mut VecDeque<String>, max: usize) -> u64 {
     let mut bytes: usize = waiting.iter().map(String::len).sum();
     let mut dropped = 0;

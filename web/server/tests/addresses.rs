@@ -1,4 +1,4 @@
-//! Requests to a server without a cluster: which paths exist, and what they answer.
+//! Tests the routes and responses of a server without a cluster.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,9 +11,9 @@ use serde_json::Value;
 
 struct Server {
     process: Child,
-    /// Where it listens.
+    /// The listening address.
     address: String,
-    /// It has to be able to write there.
+    /// Kept open so that the server can write to stderr.
     _log: BufReader<ChildStderr>,
 }
 
@@ -42,7 +42,7 @@ impl Server {
 
     fn ask(&self, method: &str, path: &str) -> Response {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        // With this version, the response ends with the connection.
+        // With HTTP/1.0, the response ends when the connection closes.
         stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
@@ -79,7 +79,7 @@ fn what_is_described_exists_and_needs_a_login() {
         for method in methods.as_object().unwrap().keys().map(|name| name.to_uppercase()) {
             let response = server.ask(&method, &path.replace(['{', '}'], ""));
             let expected = match (&*method, &**path) {
-                // It asks for a name and a password, in JSON.
+                // Login expects a JSON body with a name and password.
                 ("POST", "/api/v1/session") => 415,
                 _ => 401,
             };

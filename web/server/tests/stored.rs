@@ -48,7 +48,7 @@ fn output(dir: &Path, words: &str) -> String {
 struct Process(Child);
 
 impl Process {
-    /// Returns when the process listens, with its address, or else when it has exited, with its log.
+    /// Starts the server. Returns its address once it listens, or its log if it exits.
     fn start(dir: &Path, words: &str) -> (Process, Result<String, String>) {
         let mut process = Process(command(dir, words).stderr(Stdio::piped()).spawn().unwrap());
         let mut log = String::new();

@@ -1,4 +1,4 @@
-//! Who is logged in.
+//! The session store.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,16 +7,16 @@ use ring::digest::{SHA256, digest};
 use ring::error::Unspecified;
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// A session ends if nothing is asked for this long.
+/// Idle timeout.
 const IDLE_MAX: Duration = Duration::from_secs(60 * 60);
-/// Each session ends after this time.
+/// Maximum session lifetime.
 const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
-/// Sessions of one user; a further one ends the oldest.
+/// Maximum sessions per user; a new one evicts the oldest.
 const OF_USER_MAX: usize = 32;
-/// Sessions in total; a further one ends the one that has been idle longest.
+/// Maximum sessions in total; a new one evicts the least recently used.
 const SESSIONS_MAX: usize = 1024;
 
-/// Sessions by the hash of their secret: how long a search takes says nothing about secrets.
+/// Sessions keyed by the hash of their secret, so that lookup timing does not leak secrets.
 #[derive(Default)]
 pub(super) struct Sessions(BTreeMap<[u8; 32], Session>);
 
@@ -40,7 +40,7 @@ pub(super) fn random_text() -> Result<String, Unspecified> {
 }
 
 impl Sessions {
-    /// Begins a session and returns its secret.
+    /// Starts a session and returns its secret.
     pub(super) fn begin(&mut self, user: &str, now: Instant) -> Result<String, Unspecified> {
         let secret = random_text()?;
         self.0.retain(|_, session| session.lasts(now));

@@ -1,4 +1,4 @@
-//! Makes who tries passwords wait.
+//! Rate limiting of failed logins.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 
 use crate::connections::place;
 
-/// Attempts without a delay.
+/// Attempts allowed before delays start.
 const FREE: u32 = 4;
-/// The longest delay.
+/// Maximum delay.
 const DELAY_MAX: Duration = Duration::from_secs(5 * 60);
 /// Failures are forgotten this long after the delay.
 const MEMORY: Duration = Duration::from_secs(15 * 60);
-/// The number of those that are remembered; a further one replaces the one that may try soonest.
+/// Maximum tracked clients; a new one evicts the entry whose delay ends first.
 const KNOWN_MAX: usize = 4096;
-/// Longer names are cut off here.
+/// User names are truncated to this length.
 const NAME_CHARS_MAX: usize = 64;
 
 /// Failed attempts.
 #[derive(Default)]
 pub(super) struct Throttle(BTreeMap<Who, Failures>);
 
-/// From where somebody wants to log in, and the name that he gives. So one who tries a name holds up
-/// nobody else behind the same address, and gains nothing from a login of his own.
+/// The throttling key: client address and user name. An attacker thus cannot lock out other users behind the
+/// same address, or reset the delay by logging in to their own account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Who(IpAddr, String);
 
@@ -39,11 +39,10 @@ struct Failures {
 }
 
 impl Throttle {
-    /// Counts an attempt, as a failed one until [`Throttle::forget`]: so those that are made at the same
-    /// time count as well.
+    /// Counts an attempt as failed until [`Throttle::forget`], so that concurrent attempts count too.
     ///
     /// # Errors
-    /// How long to wait, if it is not allowed yet.
+    /// The remaining delay, if the attempt is not allowed yet.
     pub(super) fn attempt(&mut self, who: &Who, now: Instant) -> Result<(), Duration> {
         self.0.retain(|_, failures| now < failures.next + MEMORY);
         if !self.0.contains_key(who) && self.0.len() >= KNOWN_MAX {
@@ -62,7 +61,7 @@ impl Throttle {
         Ok(())
     }
 
-    /// The last attempt did not fail because of the password.
+    /// Called when the last attempt did not fail on the password.
     pub(super) fn forget(&mut self, who: &Who) {
         self.0.remove(who);
     }

@@ -13,21 +13,21 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// What an agent says about itself.
+/// An agent's metadata.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AgentDetails)]
 pub(crate) struct Described {
     /// Its full name.
     pub(crate) agent: String,
-    /// Its version.
+    /// The agent's version.
     pub(crate) version: Option<String>,
-    /// What it is, in a few words.
+    /// A short description.
     pub(crate) summary: String,
-    /// What it does.
+    /// The full description.
     pub(crate) description: String,
-    /// Its parameters.
+    /// The agent's parameters.
     pub(crate) parameters: Vec<Parameter>,
-    /// The operations that it supports.
+    /// The supported operations.
     pub(crate) actions: Vec<Action>,
 }
 
@@ -35,43 +35,43 @@ pub(crate) struct Described {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AgentParameter)]
 pub(crate) struct Parameter {
-    /// Its name.
+    /// The parameter name.
     pub(crate) name: String,
-    /// Whether it has to be set.
+    /// Whether the parameter is required.
     pub(crate) required: bool,
-    /// The type of its value, in the agent's words.
+    /// The value type, as declared by the agent.
     #[serde(rename = "type")]
     pub(crate) kind: String,
-    /// The value that applies unless it is set.
+    /// The default value.
     pub(crate) default: Option<String>,
     /// The accepted values, if the agent restricts them.
     pub(crate) values: Vec<String>,
-    /// What it means, in a few words.
+    /// A short description.
     pub(crate) summary: String,
-    /// What it means.
+    /// The full description.
     pub(crate) description: String,
 }
 
-/// An operation that an agent supports, with the options that it suggests.
+/// An operation that an agent supports, with its recommended options.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AgentAction)]
 pub(crate) struct Action {
-    /// Its name.
+    /// The operation name.
     pub(crate) name: String,
-    /// How long it may take.
+    /// The recommended timeout.
     pub(crate) timeout: Option<String>,
-    /// How often it is to be repeated.
+    /// The recommended interval.
     pub(crate) interval: Option<String>,
-    /// The role of the resource that it is for.
+    /// The resource role that the operation applies to.
     pub(crate) role: Option<String>,
 }
 
-/// Which agents to list.
+/// Filter for the agent list.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Kind {
-    /// `ocf`, `ocf:PROVIDER`, `stonith`, `systemd`, `lsb` or `service`; by default all but the services of
-    /// systemd and init.
+    /// `ocf`, `ocf:PROVIDER`, `stonith`, `systemd`, `lsb` or `service`; by default all except systemd and
+    /// init services.
     class: Option<String>,
 }
 

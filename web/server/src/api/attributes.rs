@@ -1,4 +1,4 @@
-//! Transient attributes of nodes, which are forgotten when a node leaves the cluster.
+//! Transient node attributes, which are cleared when a node leaves the cluster.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +34,8 @@ pub(crate) async fn list(
     all.await.map(Json)
 }
 
-/// Set transient attributes of a node; `null` removes one, and those that are not named stay. A value
-/// `value++` or `value+=N` increases a number.
+/// Set transient attributes of a node. `null` removes an attribute, and omitted ones are unchanged. A value
+/// of `value++` or `value+=N` increments a number.
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}/transient-attributes", operation_id = "set_transient_attributes", tag = "nodes",
     request_body = BTreeMap<String, Option<String>>,
     params(("name" = String, Path, description = "Its name"), Manner, IfMatch), responses(Outcome))]

@@ -1,4 +1,4 @@
-//! How every change is made: checked, predicted, and tied to a version if the client wants that.
+//! The common write path: validation, effect prediction and optional optimistic concurrency control.
 
 use axum::Json;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
@@ -19,47 +19,47 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// How often a change for a given version is tried while the status changes.
+/// Maximum attempts for a version-conditional change while the status keeps changing.
 const TRIES_MAX: u32 = 50;
 
-/// What a change does, or would do.
+/// The result of a change or dry run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Changed {
     /// Whether anything was changed.
     pub(crate) applied: bool,
-    /// What changes in the configuration and in the recorded status, a line each.
+    /// The changes to the configuration and the recorded status, one per line.
     pub(crate) changes: Vec<String>,
-    /// What the cluster does about it; `null` if that cannot be predicted from what the user may see.
+    /// The resulting cluster actions; `null` if they cannot be predicted from the data visible to the user.
     pub(crate) effects: Option<Vec<String>>,
-    /// Problems that the change introduces and that did not prevent it.
+    /// Non-fatal problems that the change introduces.
     pub(crate) warnings: Vec<String>,
-    /// Changes that were left out because resource agents own what they change, a line each.
+    /// Changes that were skipped because they affect state owned by resource agents, one per line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) left_alone: Vec<String>,
-    /// The version of the configuration afterwards, for `If-Match`.
+    /// The resulting configuration version, for `If-Match`.
     pub(crate) version: String,
 }
 
-/// The responses of a change.
+/// The possible responses to a change.
 #[derive(IntoResponses)]
 #[expect(dead_code, reason = "it describes what the handlers return")]
 pub(crate) enum Outcome {
-    /// The change was made, or what it would do.
+    /// The result of the change or dry run.
     #[response(status = 200)]
     Changed(Changed),
     /// Nobody is logged in.
     #[response(status = 401)]
     Unknown(Problem),
-    /// The user may not do this.
+    /// The user lacks permission.
     #[response(status = 403)]
     Forbidden(Problem),
-    /// Something that the request names does not exist.
+    /// An object named in the request does not exist.
     #[response(status = 404)]
     Missing(Problem),
-    /// There is something with the same name already, or the change would interrupt what must go on.
+    /// The name is already in use, or the change would interrupt a protected resource.
     #[response(status = 409)]
     Taken(Problem),
-    /// There is a newer version of the configuration than that in `If-Match`.
+    /// The configuration is newer than the version in `If-Match`.
     #[response(status = 412)]
     Outdated(Problem),
     /// The change is invalid.
@@ -68,12 +68,12 @@ pub(crate) enum Outcome {
     /// The cluster cannot be changed at the moment.
     #[response(status = 503)]
     Unavailable(Problem),
-    /// The cluster has not answered in time; the change may have been made.
+    /// The cluster did not respond in time; the change may have been applied.
     #[response(status = 504)]
     Late(Problem),
 }
 
-/// The answer to a change, with the version as `ETag`.
+/// The response to a change, with the version as `ETag`.
 pub(crate) type Answer = Result<([(HeaderName, HeaderValue); 1], Json<Changed>), Problem>;
 
 /// The version of a configuration.
@@ -91,7 +91,7 @@ pub(super) fn answer(changed: Changed) -> Answer {
     Ok((etag(&changed.version), Json(changed)))
 }
 
-/// What the server's user can find out about agents. They check parameters as root only, so that is
+/// Agent lookups available to the unprivileged server. Agents validate parameters only as root, so that is
 /// left to the verbs.
 pub(super) struct Unprivileged;
 
@@ -109,20 +109,20 @@ impl Agents for Unprivileged {
     }
 }
 
-/// The CIB as far as the user may see it, with its version, which access rules may hide.
+/// The CIB as visible to the user, plus its version, which ACLs may hide.
 pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<Doc> {
     let cib = cluster.cib()?;
     if cib.root().attr("epoch").is_some() {
         return Ok(cib);
     }
     let root = Cluster::over(crm_ipc::Client::connect()?).cib_root()?;
-    // Read again, so that the version is never newer than the rest.
+    // Read again, so that the version is never newer than the content.
     let mut cib = cluster.cib()?;
     Version::of(&root).write(&mut cib);
     Ok(cib)
 }
 
-/// Refuses a change that was made for another version.
+/// Rejects a change that expects another version.
 pub(super) fn check_version(manner: &Manner, cib: &Doc) -> anyhow::Result<()> {
     let present = version(cib);
     match &manner.version {
@@ -138,10 +138,10 @@ pub(super) fn check_version(manner: &Manner, cib: &Doc) -> anyhow::Result<()> {
     }
 }
 
-/// Derives a change from the present CIB, and says what it leaves alone.
+/// Derives a change from the current CIB and lists the parts that it skips.
 type Plan = Box<dyn Fn(&mut Cluster, &Doc) -> anyhow::Result<(Operation, Vec<String>)> + Send>;
 
-/// Changes the configuration as `plan` derives it from the present CIB.
+/// Applies the change that `plan` derives from the current CIB.
 pub(crate) fn make(
     app: &App,
     user: &User,
@@ -152,7 +152,7 @@ pub(crate) fn make(
     make_planned(app, user, manner, plan)
 }
 
-/// Changes the configuration to what `plan` returns, which may be older than the state of the agents.
+/// Restores the configuration that `plan` returns, which may predate the agents' state.
 pub(super) fn restore(
     app: &App,
     user: &User,
@@ -168,7 +168,7 @@ pub(super) fn restore(
     make_planned(app, user, manner, plan)
 }
 
-/// Is compiled once, and not for each plan.
+/// Non-generic, so that it is compiled only once.
 async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Answer {
     let sees_all = app.daemon.sees_all(&user.name).await?;
     let make = move |cluster: &mut Cluster, stops: &mut deletion::Stops| {
@@ -178,7 +178,7 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
             let (operation, left_alone) = plan(cluster, &before)?;
             let (after, preview) = expected(&before, &operation, sees_all)?;
             let is_configuration = version(&after) != version(&before);
-            // What is recorded, such as a revoked ticket, is a fact.
+            // Status changes, such as a revoked ticket, record facts and are never blocked.
             if sees_all && is_configuration {
                 disruption::ensure_none(&before, &after)?;
             }
@@ -188,7 +188,7 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
                     stops.prepare(cluster, &before, &after)?;
                 }
                 let operation = match manner.version {
-                    // The status has no version that a client could know.
+                    // The status has no client-visible version.
                     Some(_) if is_configuration => change::only_after(&before, operation),
                     _ => operation,
                 };
@@ -214,8 +214,8 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
     answer(changed.await?)
 }
 
-/// Has the daemon do something that is not a change of the configuration. `plan` also says what the cluster
-/// records about it, from which the effects follow.
+/// Sends the daemon a request that is not a configuration change. `plan` also returns what the cluster will
+/// record, from which the effects are predicted.
 pub(super) async fn request(
     app: &App,
     user: &User,
@@ -243,7 +243,7 @@ pub(super) async fn request(
     answer(changed.await?)
 }
 
-/// The CIB after an operation, and what follows from that as far as the user may know it.
+/// The CIB after an operation, and the effects visible to the user.
 fn expected(before: &Doc, operation: &Operation, sees_all: bool) -> anyhow::Result<(Doc, Preview)> {
     match sees_all {
         true => predicted(before, operation),
@@ -251,7 +251,7 @@ fn expected(before: &Doc, operation: &Operation, sees_all: bool) -> anyhow::Resu
     }
 }
 
-/// The configuration after an operation, and what the cluster does about it.
+/// The configuration after an operation, and the resulting cluster actions.
 fn predicted(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Preview)> {
     let after = change::after(before, operation).map_err(refused)?;
     let mut preview = change::preview(before, &after, &Unprivileged)?;
@@ -259,8 +259,8 @@ fn predicted(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Previe
     Ok((after, preview))
 }
 
-/// The same for somebody who sees a part of the configuration. That part need not be valid, and gives
-/// no plan; the daemon checks the whole.
+/// Like `predicted`, for a user with a partial view. That view may be invalid and yields no plan; the daemon
+/// validates the whole CIB.
 fn seen(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Preview)> {
     let after = change::after(before, operation).map_err(|error| {
         let text = format!("this needs more of the configuration than the user may see: {error}");

@@ -1,4 +1,4 @@
-//! The configuration as a whole: its XML, its options, and the history of its changes.
+//! The configuration as a whole: XML, cluster options and change history.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::record;
 
 type Xml = ([(HeaderName, HeaderValue); 1], [(HeaderName, HeaderValue); 1], String);
 
-/// The CIB, with configuration and status, as far as the user may see it.
+/// The CIB, including configuration and status, as visible to the user.
 #[utoipa::path(get, path = "/api/v1/configuration", operation_id = "show_configuration", tag = "configuration", responses(
     (status = 200, description = "The CIB; `ETag` is the version of its configuration",
      body = String, content_type = "application/xml"),
@@ -34,8 +34,8 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Prob
     Ok((kind, change::etag(&change::version(&cib)), cib.root().to_xml(Style::Pretty)))
 }
 
-/// Replace the sections of the configuration that the body contains, and leave all others. The state of
-/// resource agents is left alone unless `reset_agent_state` is set.
+/// Replace the configuration sections contained in the body, keeping all others. Resource agent state is
+/// preserved unless `reset_agent_state` is set.
 #[utoipa::path(put, path = "/api/v1/configuration", operation_id = "replace_configuration", tag = "configuration",
     request_body(content = String, content_type = "application/xml",
                  description = "A CIB, or its element `configuration`"),
@@ -52,7 +52,7 @@ pub(crate) async fn replace(
     .await
 }
 
-/// The options of the cluster that are set.
+/// The configured cluster options.
 #[utoipa::path(get, path = "/api/v1/properties", operation_id = "list_properties", tag = "configuration", responses(
     (status = 200, description = "Names and values", body = BTreeMap<String, String>),
 ))]
@@ -66,7 +66,7 @@ pub(crate) async fn properties(
     all.await.map(Json)
 }
 
-/// Set options of the cluster; `null` removes one, so that its default applies.
+/// Set cluster options. `null` resets an option to its default.
 #[utoipa::path(patch, path = "/api/v1/properties", operation_id = "set_properties", tag = "configuration",
     request_body = BTreeMap<String, Option<String>>,
     params(Manner, IfMatch), responses(Outcome))]
@@ -92,28 +92,28 @@ pub(crate) async fn set_properties(
 pub(crate) struct Past {
     /// The version that it led to.
     pub(crate) id: String,
-    /// When, in milliseconds since the epoch.
+    /// The time of the change, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
-    /// Who made it; empty if it came from another partition.
+    /// The author; empty if the change came from another partition.
     pub(crate) user: String,
-    /// The user's program.
+    /// The client program.
     pub(crate) client: String,
-    /// The node that it came from.
+    /// The originating node.
     pub(crate) node: String,
-    /// What was changed, a line each; `null` if it was too large to be recorded.
+    /// The changes, one per line; `null` if they were too large to record.
     pub(crate) changes: Option<Vec<String>>,
 }
 
-/// How far to look back.
+/// Limits the history search.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Extent {
-    /// How many of the newest entries of this node's record to search; at most and by default 1000.
+    /// The number of most recent entries to search in this node's history; the default and maximum is 1000.
     limit: Option<u32>,
 }
 
 impl Extent {
-    /// The most entries to search.
+    /// The effective limit.
     pub(super) fn limit(&self) -> u32 {
         self.limit.unwrap_or(u32::MAX)
     }
@@ -128,7 +128,7 @@ fn past(cluster: &mut Cluster, id: Option<String>, limit: u32) -> anyhow::Result
     Ok(changes.collect())
 }
 
-/// A change with its differences in words.
+/// Converts a change, describing its differences as text.
 pub(crate) fn told(change: Change) -> Past {
     let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
     let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));
@@ -142,7 +142,7 @@ pub(crate) fn told(change: Change) -> Past {
     }
 }
 
-/// The latest changes of the configuration, the newest last.
+/// Recent configuration changes, oldest first.
 #[utoipa::path(get, path = "/api/v1/configuration/history", operation_id = "list_changes", tag = "configuration", params(Extent),
     responses(
         (status = 200, description = "The changes that this node has recorded", body = Vec<Past>),
@@ -161,8 +161,8 @@ pub(crate) async fn history(
     all.await.map(Json)
 }
 
-/// Undo a change, and keep later ones. The state of resource agents is left alone unless
-/// `reset_agent_state` is set.
+/// Undo a change while keeping later ones. Resource agent state is preserved unless `reset_agent_state` is
+/// set.
 #[utoipa::path(post, path = "/api/v1/configuration/history/{id}/undo", operation_id = "undo_change", tag = "configuration",
     params(("id" = String, Path, description = "Its id"), RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn take_back(

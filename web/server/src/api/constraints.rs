@@ -1,4 +1,4 @@
-//! Constraints: where resources run, in which order, and together with which.
+//! Location, order and colocation constraints.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,17 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// A constraint as it is configured.
+/// A configured constraint.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConfiguredConstraint)]
 pub(crate) struct Configured {
-    /// Its id.
+    /// The constraint id.
     pub(crate) id: String,
     /// `rsc_location`, `rsc_order`, `rsc_colocation` or `rsc_ticket`.
     pub(crate) kind: String,
-    /// Its attributes.
+    /// The XML attributes.
     pub(crate) attributes: BTreeMap<String, String>,
-    /// All of it, as XML.
+    /// The complete constraint, as XML.
     pub(crate) xml: String,
 }
 
@@ -44,7 +44,7 @@ pub(crate) enum New {
         /// A number, `INFINITY` or `-INFINITY`.
         score: String,
     },
-    /// Actions on two resources happen in an order.
+    /// Orders the actions of two resources.
     Order {
         /// The resource to act on first.
         first: String,
@@ -53,7 +53,7 @@ pub(crate) enum New {
         /// `start`, `stop`, `promote` or `demote`.
         #[serde(default = "start")]
         first_action: String,
-        /// The same for the second resource; by default as the first one.
+        /// The action on the second resource; by default the same as the first.
         then_action: Option<String>,
         /// `Mandatory`, `Optional` or `Serialize`.
         #[serde(default = "mandatory")]
@@ -72,7 +72,7 @@ pub(crate) enum New {
         score: String,
         /// The role of the dependent resource, if it matters.
         role: Option<String>,
-        /// The role of the other one, if it matters.
+        /// The role of the primary resource, if it matters.
         with_role: Option<String>,
     },
 }
@@ -144,7 +144,7 @@ pub(crate) async fn list(
     all.await.map(Json)
 }
 
-/// Create a constraint. Its id is made from the names of the resources.
+/// Create a constraint. Its id is derived from the resource names.
 #[utoipa::path(post, path = "/api/v1/constraints", operation_id = "create_constraint", tag = "constraints", request_body = New,
     params(Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn create(
@@ -157,7 +157,7 @@ pub(crate) async fn create(
     change::make(&app, &user, manner, plan).await
 }
 
-/// Create a constraint with this id, or replace the one that has it.
+/// Create or replace the constraint with this id.
 #[utoipa::path(put, path = "/api/v1/constraints/{id}", operation_id = "replace_constraint", tag = "constraints", request_body = New,
     params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(

@@ -1,6 +1,7 @@
-//! Replicated databases, as `systole database` operates them.
+//! Replicated databases, as managed by `systole database`.
 //!
-//! A change answers once it is complete, with the new status. Only the copies of standbys continue after that.
+//! A change responds with the new status once it is complete. Only the copying of standbys continues
+//! afterwards.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,17 +25,17 @@ use crate::problem::Problem;
 /// A database.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Database {
-    /// Its name.
+    /// The database name.
     id: String,
     /// The address of the primary.
     address: Option<String>,
     /// The address of a standby.
     read_address: Option<String>,
-    /// Its port.
+    /// The TCP port.
     port: u16,
     /// `strict`, `degrade` or `async`.
     durability: String,
-    /// The guarantee of that setting, in words.
+    /// A description of the durability guarantee.
     guarantee: String,
     /// The node that accepts writes.
     primary: Option<String>,
@@ -42,13 +43,13 @@ pub(crate) struct Database {
     timeline: Option<u32>,
     /// Whether another node would take over now.
     can_fail_over: bool,
-    /// What would happen if the primary failed now, or why there is none.
+    /// What would happen if the primary failed now, or why there is no primary.
     outlook: String,
-    /// One for each of its nodes.
+    /// One instance per node.
     instances: Vec<Instance>,
 }
 
-/// A database on one node.
+/// A database instance on one node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = DatabaseInstance)]
 pub(crate) struct Instance {
@@ -58,9 +59,9 @@ pub(crate) struct Instance {
     role: String,
     /// Such as `streaming` or `copying`.
     state: String,
-    /// The timeline of its data.
+    /// The instance's timeline.
     timeline: Option<u32>,
-    /// How much WAL it has yet to flush.
+    /// WAL not yet flushed, in bytes.
     lag_bytes: Option<u64>,
     /// Whether it counts for commits.
     synchronous: bool,
@@ -68,7 +69,7 @@ pub(crate) struct Instance {
     pending_restart: Vec<String>,
     /// The progress of a copy, in percent.
     copy_progress: Option<u8>,
-    /// A lasting problem with its remedy.
+    /// A persistent problem and its remedy.
     problem: Option<String>,
 }
 
@@ -77,7 +78,7 @@ pub(crate) struct Instance {
 #[serde(deny_unknown_fields)]
 #[schema(as = NewDatabase)]
 pub(crate) struct New {
-    /// Its name.
+    /// The database name.
     id: String,
     /// The address of the primary.
     #[schema(value_type = String)]
@@ -85,20 +86,20 @@ pub(crate) struct New {
     /// The address of a standby.
     #[schema(value_type = Option<String>)]
     read_address: Option<IpAddr>,
-    /// Its nodes; by default all.
+    /// The nodes to run on; by default all.
     #[serde(default)]
     nodes: Vec<String>,
     /// Lines for `pg_hba.conf`.
     #[serde(default)]
     hba: Vec<String>,
-    /// The data directory of a server to take over.
+    /// The data directory of an existing server to adopt.
     adopt: Option<String>,
     /// Parameters of the agent.
     #[serde(default)]
     parameters: BTreeMap<String, String>,
 }
 
-/// Something to do with a database.
+/// An action on a database.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "kebab-case", deny_unknown_fields)]
 #[schema(as = DatabaseAction)]
@@ -125,7 +126,7 @@ pub(crate) enum Order {
     Promote {
         /// The standby.
         node: String,
-        /// Without this, the refusal says what may be lost.
+        /// Required if data may be lost. Without it, the error describes the possible loss.
         #[serde(default)]
         accept_data_loss: bool,
     },
@@ -141,7 +142,7 @@ pub(crate) struct Changed {
     database: Option<Database>,
 }
 
-/// These changes have no preview, so a `dry_run` must not be ignored.
+/// These changes have no preview, so `dry_run` must be rejected instead of ignored.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoParams {}

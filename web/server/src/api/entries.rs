@@ -1,5 +1,5 @@
-//! The parts of the configuration in words, as `systole config` has them. So what has no address of its own can
-//! be changed as well: tags, alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
+//! Configuration entries in `systole config` syntax. This covers objects without their own endpoint: tags,
+//! alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
 
 use anyhow::Context;
 use axum::Json;
@@ -24,13 +24,13 @@ use crate::problem::Problem;
 pub(crate) struct Entry {
     /// Such as `tag`, `alert`, `acl-role`, `bundle` or `order`.
     pub(crate) kind: String,
-    /// Its id; that of a node is its name.
+    /// The entry's id, or the name of a node.
     pub(crate) id: Option<String>,
-    /// All of it. Passwords are shown as `****`.
+    /// The complete entry. Passwords are shown as `****`.
     pub(crate) text: String,
 }
 
-/// Puts something else in the place of passwords.
+/// Masks passwords.
 fn without_secrets(mut cib: Doc) -> Doc {
     let is_secret =
         |node: &Node<'_>| node.name() == "nvpair" && node.attr("name").is_some_and(is_secret_name);
@@ -39,19 +39,19 @@ fn without_secrets(mut cib: Doc) -> Doc {
     cib
 }
 
-/// The words of a text that a client has sent.
+/// Tokenizes text from a client.
 fn words_of(text: &str) -> anyhow::Result<Vec<String>> {
     let words = text::words_of(text)?;
     refuse_hidden(words.iter().filter_map(|word| word.split_once('=')))?;
     Ok(words)
 }
 
-/// A part to be created.
+/// An entry to create.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewEntry)]
 pub(crate) struct New {
-    /// Its kind and words, such as `tag service vip httpd`. They are quoted as for a shell.
+    /// The kind and arguments, such as `tag service vip httpd`, with shell quoting.
     text: String,
 }
 
@@ -63,16 +63,16 @@ impl New {
     }
 }
 
-/// What changes in a part; the rest stays.
+/// Changes to an entry; everything else is kept.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = EntryUpdate)]
 pub(crate) struct Update {
-    /// What to set and to add, such as `meta timeout=30s recipient ops@example.org`. An empty value removes an
+    /// Values to set or add, such as `meta timeout=30s recipient ops@example.org`. An empty value removes an
     /// option.
     #[serde(default)]
     set: String,
-    /// What to remove after that, such as `recipient root@example.org`.
+    /// Values to remove afterwards, such as `recipient root@example.org`.
     #[serde(default)]
     remove: String,
 }
@@ -93,15 +93,15 @@ impl Update {
     }
 }
 
-/// Which parts.
+/// Filter for the entry list.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Which {
-    /// Only those of this kind, such as `tag`.
+    /// List only entries of this kind, such as `tag`.
     kind: Option<String>,
 }
 
-/// The parts of the configuration.
+/// The configuration entries.
 #[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(Which), responses(
     (status = 200, description = "The parts, in the order of `systole config show`", body = Vec<Entry>),
 ))]
@@ -117,7 +117,7 @@ pub(crate) async fn list(
     all.await.map(Json)
 }
 
-/// Add a part to the configuration. Options of the cluster, defaults and attributes of nodes are set.
+/// Add a configuration entry. Cluster options, defaults and node attributes are set in place.
 #[utoipa::path(post, path = "/api/v1/entries", operation_id = "create_entry", tag = "configuration", request_body = New,
     params(Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn create(
@@ -129,7 +129,7 @@ pub(crate) async fn create(
     change::make(&app, &user, manner, move |_, cib| new.creation(cib)).await
 }
 
-/// Change a part of the configuration.
+/// Change a configuration entry.
 #[utoipa::path(patch, path = "/api/v1/entries/{kind}/{id}", operation_id = "update_entry", tag = "configuration", request_body = Update,
     params(("kind" = String, Path, description = "Its kind"), ("id" = String, Path, description = "Its id"), Manner, IfMatch),
     responses(Outcome))]
@@ -143,7 +143,7 @@ pub(crate) async fn update(
     change::make(&app, &user, manner, move |_, cib| update.operation(cib, &kind, &id)).await
 }
 
-/// Delete a part of the configuration, and what refers to it.
+/// Delete a configuration entry and all references to it.
 #[utoipa::path(delete, path = "/api/v1/entries/{kind}/{id}", operation_id = "delete_entry", tag = "configuration",
     params(("kind" = String, Path, description = "Its kind"), ("id" = String, Path, description = "Its id"), Manner, IfMatch),
     responses(Outcome))]

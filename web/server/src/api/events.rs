@@ -10,11 +10,11 @@ use crate::problem::Problem;
 
 type Streamed = ([(HeaderName, HeaderValue); 1], axum::body::Body);
 
-/// What happens from now on, as server-sent events.
+/// Live events, as server-sent events.
 ///
-/// The data of each is an `Event`. A client that reconnects sends the id of its last event in
-/// `Last-Event-ID`, as browsers do, and gets what it has missed. A user to whom access rules apply only
-/// learns of changes of the configuration.
+/// Each event's data is an `Event`. A client that reconnects sends the id of its last event in
+/// `Last-Event-ID`, as browsers do, and receives the events it missed. A user subject to ACLs only receives
+/// configuration changes.
 #[utoipa::path(get, path = "/api/v1/events", operation_id = "watch_events", tag = "status",
     params(("Last-Event-ID" = Option<String>, Header, description = "Where to continue")),
     responses(

@@ -1,4 +1,4 @@
-//! Whether nodes can be fenced when it matters: the audit of the configuration, and drills.
+//! Fencing readiness: the configuration audit and drills.
 
 use std::path::Path;
 
@@ -19,21 +19,21 @@ use crate::app::App;
 use crate::drills::Progress;
 use crate::problem::Problem;
 
-/// Something that may prevent that a node is fenced.
+/// A problem that may prevent fencing a node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AuditFinding)]
 pub(crate) struct Finding {
-    /// `error` if a node cannot be fenced, or not without harm; else `warning`.
+    /// `error` if a node cannot be fenced, or not safely; otherwise `warning`.
     pub(crate) severity: String,
-    /// What is wrong.
+    /// The problem.
     pub(crate) what: String,
-    /// How that follows from the configuration.
+    /// The cause in the configuration.
     pub(crate) why: String,
-    /// What to do about it.
+    /// The remedy.
     pub(crate) remedy: String,
 }
 
-/// Whether every node can be fenced, according to the configuration and to what the devices have answered.
+/// Whether every node can be fenced, based on the configuration and the device checks.
 #[utoipa::path(get, path = "/api/v1/fencing/audit", operation_id = "audit_fencing", tag = "fencing", responses(
     (status = 200, description = "What is wrong, the worst first", body = Vec<Finding>),
     (status = 403, description = "Access rules apply to the user", body = Problem),
@@ -50,13 +50,13 @@ pub(crate) async fn audit(
     found.await.map(Json)
 }
 
-/// Drills: nodes that were fenced on purpose, to see that it works.
+/// Fencing drills, in which a node is fenced deliberately as a test.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Drills {
     /// All nodes.
     pub(crate) nodes: Vec<Last>,
-    /// The latest drill that was begun over HTTP on this node, since the start of the server; `null` for users
-    /// to whom access rules apply.
+    /// The latest drill started over HTTP on this node since the server started; `null` for users subject to
+    /// ACLs.
     pub(crate) latest: Option<Progress>,
 }
 
@@ -70,19 +70,19 @@ pub(crate) struct Last {
     pub(crate) at_s: Option<i64>,
     /// `passed` or `failed`, with details; `null` if there was none.
     pub(crate) result: Option<String>,
-    /// Whether it is time for another one.
+    /// Whether another drill is due.
     pub(crate) overdue: bool,
 }
 
-/// When drills are due.
+/// The drill schedule.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Schedule {
-    /// After how many days a drill is overdue; by default 90.
+    /// Days after which a drill is overdue; by default 90.
     every: Option<u32>,
 }
 
-/// The last drill of each node, and how the latest one goes.
+/// Each node's last drill, and the progress of the latest one.
 #[utoipa::path(get, path = "/api/v1/fencing/drills", operation_id = "list_drills", tag = "fencing", params(Schedule), responses(
     (status = 200, description = "The drills", body = Drills),
 ))]
@@ -98,19 +98,19 @@ pub(crate) async fn drills(
     Ok(Json(Drills { nodes: nodes.await?, latest }))
 }
 
-/// A drill to begin.
+/// A drill to start.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewDrill)]
 pub(crate) struct New {
-    /// The node. It must be another one than that of this server.
+    /// The node to fence, which must not be this server's node.
     node: String,
 }
 
-/// Begin a drill: move all resources off a node, fence it, and let it run resources again once it is back.
+/// Start a drill: move all resources off a node, fence it, and take it out of standby once it is back.
 ///
-/// That takes minutes; `GET` on the same path tells how it goes. If the server ends meanwhile, the node stays
-/// in standby.
+/// This takes minutes; `GET` on the same path reports the progress. If the server exits meanwhile, the node
+/// stays in standby.
 #[utoipa::path(post, path = "/api/v1/fencing/drills", operation_id = "begin_drill", tag = "fencing", request_body = New,
     params(Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn begin(
@@ -130,7 +130,7 @@ pub(crate) async fn begin(
     Ok((etag, Json(Changed { applied: !manner.dry_run, ..expected })))
 }
 
-/// The first step of a drill, if it can succeed.
+/// The first step of a drill, if the drill can succeed.
 fn handed_over(cluster: &mut Cluster, cib: &Doc, name: &str) -> anyhow::Result<Operation> {
     drill::check(cluster, name)?;
     node::set(cib, &cluster.info()?, name, "standby", "on")

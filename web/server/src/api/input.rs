@@ -1,4 +1,4 @@
-//! What clients send: errors in it are problems like all others.
+//! Request extractors that report invalid input as regular problem responses.
 
 use anyhow::ensure;
 use axum::Json;
@@ -12,7 +12,7 @@ use utoipa::IntoParams;
 
 use crate::problem::Problem;
 
-/// A body in JSON.
+/// A JSON body.
 pub(crate) struct Body<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
@@ -26,7 +26,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
     }
 }
 
-/// What follows the question mark of an address.
+/// The query string.
 pub(crate) struct Params<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
@@ -40,7 +40,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
     }
 }
 
-/// Refuses options with the value that stands for a secret: it would replace the secret.
+/// Rejects options set to the secret placeholder, which would overwrite the secret.
 pub(super) fn refuse_hidden<'a>(
     mut options: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> anyhow::Result<()> {
@@ -51,16 +51,16 @@ pub(super) fn refuse_hidden<'a>(
     Ok(())
 }
 
-/// How to make a change.
+/// Write options.
 #[derive(Clone, Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-// A misspelt `dry_run` must not make the change.
+// Reject unknown parameters, so that a misspelt `dry_run` does not apply the change.
 #[serde(deny_unknown_fields)]
 pub(crate) struct Manner {
-    /// Only say what the change would do.
+    /// Report the effects without applying the change.
     #[serde(default)]
     pub(crate) dry_run: bool,
-    /// The version that the change is made for.
+    /// The expected configuration version.
     #[serde(skip)]
     #[param(ignore)]
     pub(crate) version: Option<String>,
@@ -81,22 +81,22 @@ fn expected_version(parts: &Parts) -> Option<String> {
     version.filter(|text| *text != "*").map(str::to_owned)
 }
 
-/// How to apply a configuration, or revert a change.
+/// Options for applying a configuration or reverting a change.
 pub(crate) struct Restoring {
     pub(crate) manner: Manner,
     pub(crate) resets_agent_state: bool,
 }
 
-/// The query of such a change.
+/// The query parameters of such a change.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RestoringQuery {
-    /// Only say what the change would do.
+    /// Report the effects without applying the change.
     #[serde(default)]
     dry_run: bool,
-    /// Also change what resource agents have written, such as which replica has the latest data. Old
-    /// values can get a stale replica promoted.
+    /// Also change state written by resource agents, such as which replica has the latest data. Old values
+    /// can cause a stale replica to be promoted.
     #[serde(default)]
     reset_agent_state: bool,
 }
@@ -111,13 +111,12 @@ impl<S: Send + Sync> FromRequestParts<S> for Restoring {
     }
 }
 
-/// The header of a change, for its description.
+/// The `If-Match` header, for the API description.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it only describes what `Manner` reads")]
 pub(crate) struct IfMatch {
-    /// The version of the configuration (`ETag`) that the change is made for. If there is a newer one by
-    /// now, nothing is changed (412).
+    /// The expected configuration version (`ETag`). If the configuration is newer, nothing is changed (412).
     #[param(rename = "If-Match", required = false)]
     if_match: Option<String>,
 }

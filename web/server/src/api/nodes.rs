@@ -1,4 +1,4 @@
-//! Nodes, how well they hear each other, and fencing.
+//! Nodes, membership and fencing.
 
 use std::collections::BTreeMap;
 
@@ -20,34 +20,34 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// How long each attempt of a fence may take, in milliseconds.
+/// Timeout per fencing attempt, in milliseconds.
 const FENCE_MS: u64 = 50_000;
 
 /// A node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = NodeDetails)]
 pub(crate) struct Node {
-    /// Its id.
+    /// The node id.
     pub(crate) id: String,
-    /// Its name.
+    /// The node name.
     pub(crate) name: String,
-    /// Whether it is a member.
+    /// Whether the node is a member.
     pub(crate) member: bool,
-    /// Whether it is the DC.
+    /// Whether the node is the DC.
     pub(crate) dc: bool,
-    /// Whether it can run resources.
+    /// Whether the node can run resources.
     pub(crate) online: bool,
-    /// Whether it is in standby.
+    /// Whether the node is in standby.
     pub(crate) standby: bool,
-    /// Whether it is in maintenance.
+    /// Whether the node is in maintenance.
     pub(crate) maintenance: bool,
-    /// Whether it was lost and is not known to be down.
+    /// Whether the node was lost and is not confirmed down.
     pub(crate) unclean: bool,
-    /// Its health as a score: below zero red, zero yellow, above zero green.
+    /// The health score: negative is red, zero yellow, positive green.
     pub(crate) health: i32,
-    /// Its attributes, permanent and transient ones.
+    /// Permanent and transient node attributes.
     pub(crate) attributes: BTreeMap<String, String>,
-    /// The resources that are active on it.
+    /// The resources active on the node.
     pub(crate) resources: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
     all.await.map(Json)
 }
 
-/// Values to be set; `null` removes one, and those that are not named stay.
+/// Values to set. `null` removes a value, and omitted ones are unchanged.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NodeUpdate)]
@@ -105,7 +105,7 @@ pub(crate) async fn update(
         let steps = update.attributes.iter().filter_map(|(attribute, value)| {
             let value = value.as_deref().unwrap_or_default();
             match node::set(cib, &info, &name, attribute, value) {
-                // It is not set, so there is nothing to remove.
+                // Removing an unset attribute is a no-op.
                 Err(_) if value.is_empty() => None,
                 step => Some(step),
             }
@@ -115,25 +115,25 @@ pub(crate) async fn update(
     .await
 }
 
-/// Something to do with a node.
+/// An action on a node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 #[schema(as = NodeAction)]
 pub(crate) enum Order {
     /// Move all resources off the node, and keep them off.
     Standby,
-    /// Allow resources to run on it again.
+    /// Allow resources to run on the node again.
     Unstandby,
-    /// Stop managing all resources on it.
+    /// Stop managing all resources on the node.
     Maintenance,
-    /// Resume managing them.
+    /// Resume managing the node's resources.
     Unmaintenance,
-    /// Switch the node off and on again by its fence devices. Its resources are recovered elsewhere.
+    /// Power-cycle the node with its fence devices. Its resources are recovered elsewhere.
     Fence,
     /// Confirm that the node is down, so that its resources are recovered. If it is still running,
     /// they run twice and data is lost.
     ConfirmFenced {
-        /// Somebody has verified that the node is down.
+        /// Confirms that an operator has verified that the node is down.
         i_have_checked: bool,
     },
 }
@@ -180,7 +180,7 @@ pub(crate) async fn act(
                 "{name} is in standby because of a failure, or until its restart: clear the failures of \
                  its resources, or run 'crm_standby --node {name} --lifetime reboot --delete'"
             ),
-            // It is not set, so there is nothing to remove.
+            // Removing an unset attribute is a no-op.
             Err(_) if value.is_empty() => Ok(Operation::Transaction(Vec::new())),
             result => result,
         }
@@ -192,7 +192,7 @@ fn is_standby(cib: &Doc, name: &str) -> bool {
     status::view_of(cib.clone()).nodes.iter().any(|node| *node.name == *name && node.standby)
 }
 
-/// Makes the request by which the cluster knows that a node is down.
+/// Sends the request that fences a node or confirms it as down.
 async fn take_down(
     app: &App,
     user: &User,
@@ -219,19 +219,19 @@ async fn take_down(
     change::answer(done.await?)
 }
 
-/// Fence devices, and what they have done.
+/// Fence devices and fencing history.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = FencingDetails)]
 pub(crate) struct Fencing {
     /// The ids of all devices.
     pub(crate) devices: Vec<String>,
-    /// Past and pending fences, the newest last.
+    /// Past and pending fencing operations, oldest first.
     pub(crate) history: Vec<Fence>,
     /// Whether each node can be fenced by the others; empty if that is not verified.
     pub(crate) readiness: Vec<Readiness>,
 }
 
-/// A fence.
+/// A fencing operation.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Fence {
     /// The node.
@@ -240,13 +240,13 @@ pub(crate) struct Fence {
     pub(crate) action: String,
     /// `pending`, `done` or `failed`.
     pub(crate) state: String,
-    /// Why it failed.
+    /// The failure reason.
     pub(crate) reason: Option<String>,
-    /// The device that has confirmed it.
+    /// The device that confirmed the operation.
     pub(crate) device: Option<String>,
-    /// The node that has carried it out.
+    /// The node that executed the operation.
     pub(crate) executor: Option<String>,
-    /// Who has asked for it.
+    /// The requesting client.
     pub(crate) client: String,
     /// When, in seconds since the epoch.
     pub(crate) at: u64,
@@ -259,24 +259,24 @@ pub(crate) struct Readiness {
     pub(crate) node: String,
     /// `Yes`, `Reduced` (not by every device from every member), `No` or `Unknown`.
     pub(crate) state: String,
-    /// What does not work.
+    /// The problems found.
     pub(crate) problems: Vec<Trouble>,
-    /// When one of its devices was last found to work, in seconds since the epoch.
+    /// When one of the node's devices last passed a check, in seconds since the epoch.
     pub(crate) verified_s: Option<u64>,
 }
 
-/// Something about a fence device that does not work.
+/// A problem with a fence device.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Trouble {
     /// The device; `null` if there is none.
     pub(crate) device: Option<String>,
-    /// The members that have found it.
+    /// The members that detected the problem.
     pub(crate) members: Vec<String>,
     /// The reason.
     pub(crate) reason: String,
 }
 
-/// Fence devices, their history, and whether they work.
+/// Fence devices, their history and their readiness.
 #[utoipa::path(get, path = "/api/v1/fencing", operation_id = "show_fencing", tag = "nodes", responses(
     (status = 200, description = "What is known about fencing", body = Fencing),
 ))]
@@ -292,12 +292,12 @@ pub(crate) async fn fencing(State(app): State<App>, user: User) -> Result<Json<F
     all.await.map(Json)
 }
 
-/// Quorum, and how well this node hears the others.
+/// Quorum, and this node's connectivity to the others.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Membership {
     /// The sequence number of the ring.
     pub(crate) ring: u64,
-    /// Whether this part of the cluster has quorum.
+    /// Whether this partition has quorum.
     pub(crate) quorate: bool,
     /// The votes expected in total.
     pub(crate) expected_votes: u32,
@@ -305,60 +305,60 @@ pub(crate) struct Membership {
     pub(crate) total_votes: u32,
     /// The votes needed.
     pub(crate) quorum: u32,
-    /// Flags of the vote counting, such as `Quorate` and `WaitForAll`.
+    /// Quorum flags, such as `Quorate` and `WaitForAll`.
     pub(crate) flags: Vec<String>,
     /// The members.
     pub(crate) members: Vec<Member>,
     /// How long the token takes for one rotation while there is work, in microseconds.
     pub(crate) rotation_us: Option<u64>,
-    /// Tokens that this node has sent again since its start.
+    /// Tokens retransmitted by this node since it started.
     pub(crate) resent_tokens: u64,
-    /// Messages that this node has sent again since its start.
+    /// Messages retransmitted by this node since it started.
     pub(crate) resent_messages: u64,
-    /// All other nodes, as this one hears them.
+    /// All other nodes, as seen from this one.
     pub(crate) peers: Vec<Peer>,
-    /// The latest absences of nodes, the newest last.
+    /// Recent node outages, oldest first.
     pub(crate) absences: Vec<Absence>,
 }
 
 /// A member of the ring.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Member {
-    /// Its id.
+    /// The node id.
     pub(crate) id: u32,
-    /// Its name.
+    /// The node name.
     pub(crate) name: String,
-    /// Its votes.
+    /// The node's votes.
     pub(crate) votes: u32,
-    /// Its address.
+    /// The node's address.
     pub(crate) address: String,
 }
 
-/// What this node knows about another one.
+/// This node's view of a peer.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Peer {
-    /// Its name.
+    /// The peer's name.
     pub(crate) name: String,
     /// `heard`, `suspected`, `lost`, `never heard` or `incompatible`.
     pub(crate) state: String,
-    /// For how long, in milliseconds.
+    /// Time in this state, in milliseconds.
     pub(crate) for_ms: u64,
-    /// The links to it, in the order of preference.
+    /// Links to the peer, in order of preference.
     pub(crate) links: Vec<Link>,
 }
 
 /// A link to another node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Link {
-    /// Its number.
+    /// The link number.
     pub(crate) link: u8,
     /// The other node's address.
     pub(crate) address: String,
-    /// Whether the other node is heard on it.
+    /// Whether the link to the other node is up.
     pub(crate) up: bool,
-    /// The average time for the way there and back, in microseconds.
+    /// Average round-trip time, in microseconds.
     pub(crate) latency_us: Option<u64>,
-    /// How much is lost on average, per mille.
+    /// Average packet loss, per mille.
     pub(crate) lost_per_mille: u32,
     /// The largest packet that arrives.
     pub(crate) mtu: Option<u32>,

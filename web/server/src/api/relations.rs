@@ -1,4 +1,4 @@
-//! What a resource has to do with others, and how often resources have failed.
+//! Resource relations and fail counts.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -12,20 +12,20 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// What a resource has to do with others.
+/// A resource's relations to other resources.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Relations {
-    /// Its id.
+    /// The resource id.
     pub(crate) id: String,
     /// What it is a part of, the closest first.
     pub(crate) within: Vec<String>,
-    /// What is inside of it.
+    /// The resource's members.
     pub(crate) members: Vec<String>,
-    /// The constraints on it, and on what it is a part of, in the words of `systole config`.
+    /// The constraints on the resource and its ancestors, in `systole config` syntax.
     pub(crate) constraints: Vec<String>,
 }
 
-/// How often a resource has failed on a node.
+/// A resource's fail count on a node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct FailCount {
     /// The resource.
@@ -38,7 +38,7 @@ pub(crate) struct FailCount {
     pub(crate) last_s: Option<u64>,
 }
 
-/// What a resource has to do with others.
+/// A resource's relations to other resources.
 #[utoipa::path(get, path = "/api/v1/resources/{id}/relations", operation_id = "show_relations", tag = "resources",
     params(("id" = String, Path, description = "Its id")),
     responses(
@@ -56,7 +56,7 @@ pub(crate) async fn show(
     found.await.map(Json)
 }
 
-/// How often resources have failed, until they are cleaned up.
+/// Resource fail counts, which persist until a cleanup.
 #[utoipa::path(get, path = "/api/v1/fail-counts", operation_id = "list_fail_counts", tag = "resources", responses(
     (status = 200, description = "The counts that are not zero", body = Vec<FailCount>),
 ))]

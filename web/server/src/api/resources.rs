@@ -21,20 +21,20 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// How long a resource that is restarted may take to stop.
+/// Stop timeout during a restart.
 const STOP_TIME: Duration = Duration::from_secs(50);
 
-/// A resource as it is configured.
+/// A configured resource.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConfiguredResource)]
 pub(crate) struct Configured {
-    /// Its id.
+    /// The resource id.
     pub(crate) id: String,
     /// `primitive`, `group`, `clone` or `bundle`.
     pub(crate) kind: String,
-    /// The agent of a primitive, or `@` and the template that names it.
+    /// The agent of a primitive, or `@` followed by its template.
     pub(crate) agent: Option<String>,
-    /// The group or clone that it is a part of.
+    /// The enclosing group or clone.
     pub(crate) part_of: Option<String>,
     /// Parameters of the agent. Passwords are shown as `****`.
     pub(crate) parameters: BTreeMap<String, String>,
@@ -50,7 +50,7 @@ pub(crate) struct Configured {
 pub(crate) struct Action {
     /// `monitor`, `start`, `stop` and so on.
     pub(crate) name: String,
-    /// Its options, such as `interval` and `timeout`.
+    /// Options such as `interval` and `timeout`.
     #[serde(flatten)]
     pub(crate) options: BTreeMap<String, String>,
 }
@@ -60,9 +60,9 @@ pub(crate) struct Action {
 #[serde(deny_unknown_fields)]
 #[schema(as = NewResource)]
 pub(crate) struct New {
-    /// Its id.
+    /// The resource id.
     id: String,
-    /// `CLASS:PROVIDER:NAME`, `CLASS:NAME`, or the name alone of an OCF agent of `heartbeat`.
+    /// `CLASS:PROVIDER:NAME`, `CLASS:NAME`, or just the name of an OCF agent from the `heartbeat` provider.
     agent: String,
     /// Parameters of the agent.
     #[serde(default)]
@@ -73,20 +73,20 @@ pub(crate) struct New {
     /// Operations; a monitor every 10 s if there are none.
     #[serde(default)]
     operations: Vec<Action>,
-    /// Append it to this group, which is created if it does not exist.
+    /// Append the resource to this group, which is created if necessary.
     group: Option<String>,
     /// Run it on every node.
     #[serde(default)]
     clone: bool,
-    /// Run it on every node, and promote one instance.
+    /// Run the resource on every node, and promote one instance.
     #[serde(default)]
     promotable: bool,
-    /// Create it without starting it.
+    /// Create the resource without starting it.
     #[serde(default)]
     disabled: bool,
 }
 
-/// Values to be set; `null` removes one, and those that are not named stay.
+/// Values to set. `null` removes a value, and omitted ones are unchanged.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ResourceUpdate)]
@@ -99,47 +99,47 @@ pub(crate) struct Update {
     meta: BTreeMap<String, Option<String>>,
 }
 
-/// Something to do with a resource.
+/// An action on a resource.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 #[schema(as = ResourceAction)]
 pub(crate) enum Order {
-    /// Start it.
+    /// Start the resource.
     Enable,
-    /// Stop it, and keep it stopped.
+    /// Stop the resource and keep it stopped.
     Disable,
-    /// Resume managing it.
+    /// Resume managing the resource.
     Manage,
-    /// Leave it as it is, even if it fails.
+    /// Stop managing the resource, even if it fails.
     Unmanage,
-    /// Move it to a node, and keep it there until `clear`.
+    /// Move the resource to a node and keep it there until `clear`.
     Move {
         /// The node.
         node: String,
     },
-    /// Keep it away from a node until `clear`.
+    /// Ban the resource from a node until `clear`.
     Ban {
         /// The node.
         node: String,
     },
     /// Undo `move` and `ban`.
     Clear,
-    /// Stop it and start it again.
+    /// Stop and start the resource.
     Restart,
-    /// Forget its failures, and find out its state again.
+    /// Clear the resource's failures and probe it again.
     CleanUp {
         /// Only on this node.
         node: Option<String>,
     },
 }
 
-/// `NAME=VALUE`, as the verbs take it.
+/// Formats pairs as `NAME=VALUE` arguments for the verbs.
 fn words(pairs: &BTreeMap<String, String>) -> anyhow::Result<Vec<String>> {
     let options = pairs.iter().map(|(name, value)| (name, Some(value)));
     changes(options)
 }
 
-/// The same, with nothing after the sign for what is to be removed.
+/// Like `words`, with an empty value for each removal.
 pub(super) fn changes<'a>(
     pairs: impl Iterator<Item = (&'a String, Option<&'a String>)>,
 ) -> anyhow::Result<Vec<String>> {
@@ -292,7 +292,7 @@ pub(crate) async fn act(
         Order::Manage => "is-managed=",
         Order::Unmanage => "is-managed=false",
         Order::Restart if manner.dry_run => {
-            // It stops and starts what would stop if it were disabled.
+            // A restart affects the same resources as disabling would.
             "target-role=Stopped"
         }
         Order::Restart => return restart(&app, &user, id, manner).await,
@@ -362,16 +362,16 @@ async fn clean_up(
     change::answer(done.await?)
 }
 
-/// Why a resource is, or is not, on a node.
+/// Explains a resource's placement.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Explanation {
     /// The resource.
     pub(crate) resource: String,
-    /// The node, if the question was about one.
+    /// The node, if the query named one.
     pub(crate) node: Option<String>,
-    /// The answer in a sentence or two.
+    /// A short answer.
     pub(crate) verdict: String,
-    /// What prevents the resource as a whole from running or from being managed.
+    /// Conditions that prevent the resource from running or being managed on any node.
     pub(crate) causes: Vec<String>,
     /// Reasons for and against each node.
     pub(crate) nodes: Vec<Reasons>,
@@ -388,22 +388,22 @@ pub(crate) struct Explanation {
 pub(crate) struct Reasons {
     /// The node.
     pub(crate) name: String,
-    /// The score in total; `null` if the resource may not run there at all.
+    /// The total score; `null` if the resource may not run on this node.
     pub(crate) score: Option<String>,
-    /// Whether the resource is active there.
+    /// Whether the resource is active on this node.
     pub(crate) active: bool,
-    /// Whether it was chosen.
+    /// Whether this node was chosen.
     pub(crate) chosen: bool,
-    /// The parts of the score, and what else keeps the node from being used.
+    /// The score components, and any other reasons that exclude the node.
     pub(crate) reasons: Vec<Reason>,
 }
 
 /// One reason.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Reason {
-    /// What it contributes to the score.
+    /// The contribution to the score.
     pub(crate) score: Option<String>,
-    /// The reason in words.
+    /// A description of the reason.
     pub(crate) text: String,
 }
 
@@ -412,7 +412,7 @@ pub(crate) struct Reason {
 pub(crate) struct Remedy {
     /// The steps, all of which are needed.
     pub(crate) steps: Vec<Step>,
-    /// What it does to the resource.
+    /// The effect on the resource.
     pub(crate) result: String,
     /// Other resources that would move as well.
     pub(crate) follows: Vec<String>,
@@ -421,9 +421,9 @@ pub(crate) struct Remedy {
 /// A step of a remedy.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Step {
-    /// What to do.
+    /// A description of the step.
     pub(crate) text: String,
-    /// The command that does it, if there is one.
+    /// The corresponding command, if any.
     pub(crate) command: Option<String>,
 }
 
@@ -434,17 +434,17 @@ pub(crate) struct Planned {
     pub(crate) action: String,
     /// The node.
     pub(crate) node: Option<String>,
-    /// Whether it can be carried out.
+    /// Whether the action can be executed.
     pub(crate) possible: bool,
-    /// Why it is planned, or cannot be carried out.
+    /// Why the action is planned, or cannot be executed.
     pub(crate) why: String,
 }
 
-/// What to explain.
+/// The explanation's query parameters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Question {
-    /// Why the resource is, or is not, on this node.
+    /// Explain the placement with respect to this node.
     node: Option<String>,
 }
 

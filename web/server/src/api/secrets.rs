@@ -1,4 +1,4 @@
-//! Parameters whose values are kept outside of the configuration. Nobody gets the values here.
+//! Parameters whose values are stored outside the configuration. The API never returns the values.
 
 use axum::Json;
 use axum::extract::State;

@@ -15,7 +15,7 @@ use crate::app::App;
 use crate::connections::Peer;
 use crate::problem::Problem;
 
-/// A login.
+/// Login credentials.
 #[derive(Deserialize, ToSchema)]
 pub(crate) struct Credentials {
     /// The user, a member of the group `haclient`.
@@ -30,7 +30,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Who is logged in.
+/// The current session.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Session {
     /// The user.
@@ -39,7 +39,7 @@ pub(crate) struct Session {
 
 type WithCookie<T> = ([(HeaderName, HeaderValue); 1], T);
 
-/// Log in. The response sets the cookie of the session.
+/// Log in. The response sets the session cookie.
 #[utoipa::path(
     post,
     path = "/api/v1/session", operation_id = "log_in",
@@ -64,7 +64,7 @@ pub(crate) async fn begin(
     Ok(([(header::SET_COOKIE, cookie)], Json(Session { user: user.name })))
 }
 
-/// Who is logged in.
+/// The logged-in user.
 #[utoipa::path(
     get,
     path = "/api/v1/session", operation_id = "show_session",

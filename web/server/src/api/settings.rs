@@ -1,4 +1,4 @@
-//! What can be configured.
+//! The settings reference.
 
 use axum::Json;
 use serde::{Deserialize, Serialize};
@@ -9,41 +9,41 @@ use super::shape;
 use crate::access::User;
 use crate::problem::Problem;
 
-/// One thing that can be configured.
+/// A configurable setting.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Setting {
-    /// What kind of setting it is, such as `cluster option`.
+    /// The kind of setting, such as `cluster option`.
     pub(crate) area: String,
-    /// Its name.
+    /// The setting's name.
     pub(crate) name: String,
-    /// A name that it had in earlier releases and is still read under.
+    /// A legacy name that is still accepted.
     pub(crate) former: Option<String>,
-    /// The type of its values.
+    /// The value type.
     #[serde(rename = "type")]
     pub(crate) kind: String,
-    /// The values to choose from.
+    /// The allowed values.
     pub(crate) choices: Vec<String>,
-    /// Its value if it is not set.
+    /// The default value.
     pub(crate) default: Option<String>,
-    /// The unit of values without one.
+    /// The default unit.
     pub(crate) unit: Option<String>,
-    /// What it is for.
+    /// A description.
     pub(crate) about: String,
-    /// Who reads it; `null` if it has no effect.
+    /// The component that reads the setting; `null` if it has no effect.
     pub(crate) read_by: Option<String>,
     /// Why it has no effect.
     pub(crate) idle: Option<String>,
 }
 
-/// Which settings.
+/// Filter for the settings list.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Named {
-    /// Only those with this name.
+    /// List only settings with this name.
     name: Option<String>,
 }
 
-/// All settings: of the cluster, of resources, operations, alerts and fence devices, and of each node's files.
+/// All settings for the cluster, resources, operations, alerts, fence devices and each node's files.
 #[utoipa::path(get, path = "/api/v1/settings", operation_id = "list_settings", tag = "configuration", params(Named), responses(
     (status = 200, description = "The settings, with their defaults", body = Vec<Setting>),
 ))]

@@ -10,22 +10,22 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// The state of the cluster, as far as the user may see it.
+/// The cluster status, as visible to the user.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Status {
     /// The cluster's name.
     pub(crate) cluster: String,
     /// The DC, if one is elected.
     pub(crate) dc: Option<String>,
-    /// Whether this part of the cluster has quorum.
+    /// Whether this partition has quorum.
     pub(crate) quorate: bool,
     /// All nodes.
     pub(crate) nodes: Vec<Node>,
-    /// The resources that are not part of another one.
+    /// The top-level resources.
     pub(crate) resources: Vec<Resource>,
     /// Failed operations.
     pub(crate) failures: Vec<Failure>,
-    /// What was last tried to fence a node.
+    /// The latest fencing attempt per node.
     pub(crate) fencing: Vec<Fencing>,
     /// What an operator has to know first, with the remedy.
     pub(crate) attention: Vec<String>,
@@ -36,16 +36,16 @@ pub(crate) struct Status {
 /// A node.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Node {
-    /// Its name.
+    /// The node name.
     pub(crate) name: String,
-    /// Its state in words, such as `online, standby`.
+    /// The node state as text, such as `online, standby`.
     pub(crate) state: String,
-    /// Whether it is the DC.
+    /// Whether the node is the DC.
     pub(crate) dc: bool,
-    /// The story of its absence, while it is away.
+    /// The outage timeline, while the node is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) absence: Option<Absence>,
-    /// Whether the other members can fence it (`Yes`, `Reduced`, `No`, `Unknown`), if that is verified.
+    /// Whether the other members can fence the node (`Yes`, `Reduced`, `No`, `Unknown`), if that is verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fence_ready: Option<String>,
 }
@@ -55,27 +55,27 @@ pub(crate) struct Node {
 pub(crate) struct Absence {
     /// The node.
     pub(crate) node: String,
-    /// Since when.
+    /// When the outage began.
     pub(crate) since_ms: u64,
-    /// Whether it was shut down in good order.
+    /// Whether the node shut down cleanly.
     pub(crate) announced: bool,
     /// When and why the others stopped waiting for it.
     pub(crate) given_up: Option<GivenUp>,
     /// When its fence was confirmed.
     pub(crate) fenced_ms: Option<u64>,
-    /// When it was back.
+    /// When the node rejoined.
     pub(crate) back_ms: Option<u64>,
-    /// How much longer the others wait for it.
+    /// The remaining grace period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) left_ms: Option<u64>,
 }
 
-/// Why a missing node was not waited for any longer.
+/// Why a missing node was declared lost.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct GivenUp {
-    /// When, in milliseconds since the epoch.
+    /// The time of the decision, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
-    /// The DC that has decided that.
+    /// The DC that made the decision.
     pub(crate) by: String,
     /// `time-over` or `power-off`.
     pub(crate) reason: String,
@@ -84,20 +84,20 @@ pub(crate) struct GivenUp {
 /// A resource.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Resource {
-    /// Its id.
+    /// The resource id.
     pub(crate) id: String,
-    /// Its agent, or its kind in brackets.
+    /// The agent, or the resource kind in brackets.
     pub(crate) agent: String,
     /// `Started`, `Stopped`, `Promoted`, `Starting` and so on; empty if it has members.
     pub(crate) state: String,
-    /// The nodes where it is active.
+    /// The nodes where the resource is active.
     pub(crate) nodes: Vec<String>,
     /// Since when it is in this state there, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since_s: Option<i64>,
     /// What is unusual about it.
     pub(crate) notes: Vec<String>,
-    /// Its members or instances.
+    /// The resource's members or instances.
     #[schema(no_recursion)]
     pub(crate) members: Vec<Resource>,
 }
@@ -111,14 +111,14 @@ pub(crate) struct Failure {
     pub(crate) node: String,
     /// The agent's exit code.
     pub(crate) code: i32,
-    /// The agent's reason; may be empty.
+    /// The agent's exit reason; may be empty.
     pub(crate) reason: String,
-    /// When it failed, in seconds since the epoch.
+    /// The time of the failure, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at_s: Option<i64>,
 }
 
-/// What was last tried to fence a node.
+/// The latest fencing attempt on a node.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Fencing {
     /// The node.
@@ -127,9 +127,9 @@ pub(crate) struct Fencing {
     pub(crate) action: String,
     /// `pending`, `done` or `failed`.
     pub(crate) state: String,
-    /// Why it failed; for a pending one, why the previous attempt failed.
+    /// The failure reason; for a pending operation, that of the previous attempt.
     pub(crate) reason: Option<String>,
-    /// It has failed too often to be tried again at once.
+    /// Whether fencing has failed too often to be retried immediately.
     pub(crate) given_up: bool,
 }
 
@@ -148,7 +148,7 @@ pub(crate) async fn status(State(app): State<App>, user: User) -> Result<Json<St
     of(&app, &user).await.map(Json)
 }
 
-/// The state of the cluster, for a user.
+/// The cluster status for a user.
 pub(crate) async fn of(app: &App, user: &User) -> Result<Status, Problem> {
     let work = |cluster: &mut _| shape(&cli_operator::status::of(cluster)?);
     app.daemon.run(&user.name, work).await

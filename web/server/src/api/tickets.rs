@@ -1,4 +1,4 @@
-//! Tickets, by which several sites agree on who runs a resource.
+//! Tickets, which determine which of several sites runs a resource.
 
 use std::collections::BTreeMap;
 
@@ -21,29 +21,29 @@ use crate::problem::Problem;
 /// A ticket.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Ticket {
-    /// Its id.
+    /// The ticket id.
     pub(crate) id: String,
-    /// Whether this cluster has it.
+    /// Whether the ticket is granted to this cluster.
     pub(crate) granted: bool,
-    /// Whether it is about to be given up: nothing new is started with it.
+    /// Whether the ticket is in standby, so that no new resources are started with it.
     pub(crate) standby: bool,
-    /// All that is recorded about it, such as `last-granted`.
+    /// All recorded attributes, such as `last-granted`.
     pub(crate) attributes: BTreeMap<String, String>,
 }
 
-/// Something to do with a ticket.
+/// An action on a ticket.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 #[schema(as = TicketAction)]
 pub(crate) enum Order {
-    /// Grant it to this cluster. If another site has it as well, its resources run twice.
+    /// Grant the ticket to this cluster. If another site also holds it, its resources run twice.
     Grant {
-        /// Somebody has verified that no other site has it.
+        /// Confirms that an operator has verified that no other site holds the ticket.
         i_have_checked: bool,
     },
-    /// Revoke it from this cluster, which then stops, demotes or fences what needs it.
+    /// Revoke the ticket from this cluster, which then stops, demotes or fences the dependent resources.
     Revoke,
-    /// Prepare to give it up: nothing new is started with it.
+    /// Prepare to release the ticket: no new resources are started with it.
     Standby,
     /// End the standby.
     Activate,
@@ -60,7 +60,7 @@ fn all(cib: &Doc) -> Vec<Ticket> {
     tickets::all(cib).into_iter().map(ticket).collect()
 }
 
-/// What an order changes.
+/// The CIB operation for an action.
 fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
     let change = match order {
         Order::Grant { i_have_checked } => {
@@ -100,7 +100,7 @@ pub(crate) async fn act(
     change::make(&app, &user, manner, move |_, cib| plan(cib, &id, &order)).await
 }
 
-/// Forget a ticket that this cluster does not have.
+/// Delete the state of a ticket that is not granted to this cluster.
 #[utoipa::path(delete, path = "/api/v1/tickets/{id}", operation_id = "delete_ticket", tag = "tickets",
     params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(

@@ -1,4 +1,4 @@
-//! What the cluster has done about changes and failures.
+//! Transitions: the cluster's reactions to changes and failures.
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -15,44 +15,44 @@ use crate::app::App;
 use crate::problem::Problem;
 use crate::record;
 
-/// A plan that was carried out.
+/// An executed plan.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Transition {
-    /// Its id.
+    /// The transition id.
     pub(crate) id: String,
-    /// When it began, in milliseconds since the epoch.
+    /// Start time, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
-    /// When it ended.
+    /// End time.
     pub(crate) ended_ms: u64,
-    /// The DC that has planned it.
+    /// The DC that planned the transition.
     pub(crate) dc: String,
-    /// Its cause, in words.
+    /// A description of the cause.
     pub(crate) reason: String,
-    /// The id of the last change of the configuration before it.
+    /// The id of the last preceding configuration change.
     pub(crate) configuration: String,
-    /// The file on the DC from which it can be planned again, if one was saved.
+    /// The input file on the DC from which the plan can be recomputed, if one was saved.
     pub(crate) input: Option<String>,
     /// `complete`, `stopped` in favour of a new plan, `terminated` because the rest depended on something
     /// else, or `lost` with its DC.
     pub(crate) outcome: String,
-    /// Why it ended early, if it did.
+    /// Why the transition ended early, if it did.
     pub(crate) why: Option<String>,
-    /// How many actions were planned.
+    /// The number of planned actions.
     pub(crate) planned: u32,
-    /// How many were not started, including those that only order others.
+    /// The number of actions not started, including pseudo-actions.
     pub(crate) left: u32,
-    /// What was done while it was in progress, and before that, fences since the previous transition.
+    /// The operations that finished during the transition, preceded by fencing since the previous one.
     pub(crate) actions: Vec<Done>,
-    /// How many further results there were, which are not recorded.
+    /// The number of further results that were not recorded.
     #[serde(default)]
     pub(crate) further: u64,
 }
 
-/// A finished operation or fence.
+/// A finished resource or fencing operation.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = TransitionResult)]
 pub(crate) struct Done {
-    /// When it ended, in milliseconds since the epoch.
+    /// End time, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
     /// The node.
     pub(crate) node: String,
@@ -60,9 +60,9 @@ pub(crate) struct Done {
     pub(crate) resource: String,
     /// `start`, `monitor` and so on; for a fence `reboot`, `off` or `on`.
     pub(crate) action: String,
-    /// The interval in milliseconds, 0 if it runs once.
+    /// The interval in milliseconds; 0 for a non-recurring operation.
     pub(crate) interval_ms: u64,
-    /// How long it took, if that is known.
+    /// The duration, if known.
     pub(crate) ran_ms: Option<u64>,
     /// The agent's exit code.
     pub(crate) code: Option<i32>,
@@ -71,11 +71,11 @@ pub(crate) struct Done {
     /// Whether an earlier transition had asked for it.
     #[serde(default)]
     pub(crate) earlier: bool,
-    /// The agent's reason, or the device that has confirmed a fence.
+    /// The agent's exit reason, or the device that confirmed a fence.
     pub(crate) text: String,
 }
 
-/// The latest transitions, the newest last.
+/// Recent transitions, oldest first.
 #[utoipa::path(get, path = "/api/v1/transitions", operation_id = "list_transitions", tag = "transitions", params(Extent),
     responses(
         (status = 200, description = "The transitions that this node has recorded", body = Vec<Transition>),

@@ -1,4 +1,4 @@
-//! What is wrong with the configuration, and which failures it does not survive.
+//! Configuration checks and failure simulation.
 
 use axum::Json;
 use axum::extract::State;
@@ -14,25 +14,25 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// Failures are tried for one request at a time: that takes up to some thousand plans.
+/// Only one request simulates failures at a time, because that takes up to several thousand plans.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// What is wrong with the configuration.
+/// Problems in the configuration.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Findings {
-    /// What makes it invalid.
+    /// Errors that make the configuration invalid.
     pub(crate) errors: Vec<String>,
-    /// What has no effect, or may surprise.
+    /// Settings that have no effect or may be surprising.
     pub(crate) warnings: Vec<String>,
-    /// The failures that it does not survive, if these were tried.
+    /// Failures that the configuration does not survive, if they were simulated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) faults: Option<Faults>,
 }
 
-/// What has come of all failures that were tried.
+/// The results of the failure simulation.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Faults {
-    /// How many were tried.
+    /// The number of simulated failures.
     pub(crate) tried: u64,
     /// How many of them leave everything running that runs now.
     pub(crate) survived: u64,
@@ -40,20 +40,20 @@ pub(crate) struct Faults {
     pub(crate) left_out: u64,
     /// Whether all nodes were assumed to be up, because none is.
     pub(crate) assumed_up: bool,
-    /// Those with a consequence worth knowing.
+    /// The failures with notable consequences.
     pub(crate) findings: Vec<Fault>,
 }
 
-/// A failure with a consequence worth knowing.
+/// A failure with notable consequences.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Fault {
-    /// What happens, such as `node1 is lost`.
+    /// The failure, such as `node1 is lost`.
     pub(crate) fault: String,
-    /// What follows.
+    /// The consequences.
     pub(crate) consequences: Vec<Consequence>,
 }
 
-/// What follows from a failure.
+/// A consequence of a failure.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Consequence {
     /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `fenced`, `moved` or `restarted`.
@@ -64,16 +64,16 @@ pub(crate) struct Consequence {
     pub(crate) detail: String,
 }
 
-/// What to try.
+/// Simulation options.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct Extent {
-    /// With 1, also try on paper what stays down if a node or a resource fails; with 2, also if two nodes are
-    /// lost at a time. Nothing happens in the cluster.
+    /// With 1, also simulate each node or resource failure and report what stays down; with 2, also the loss
+    /// of two nodes at once. The cluster is not affected.
     faults: Option<u8>,
 }
 
-/// What is wrong with the configuration, and what would stay down if something fails.
+/// Check the configuration, and report what would stay down after a failure.
 #[utoipa::path(get, path = "/api/v1/configuration/verification", operation_id = "verify_configuration", tag = "configuration",
     params(Extent),
     responses(
@@ -101,7 +101,7 @@ pub(crate) async fn verify(
         })?),
     };
     let found = app.daemon.run(&user.name, move |cluster| {
-        // Until the work has ended, even if the client gets no answer in time.
+        // Hold the permit until the work ends, even if the request times out.
         let _turn = turn;
         let mut found = verify::Findings::of(cluster.cib()?, settings::without_effect_here());
         if faults > 0 && found.errors.is_empty() {

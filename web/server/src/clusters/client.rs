@@ -8,12 +8,12 @@ use super::list::Entry;
 use crate::problem::Problem;
 use crate::requests;
 
-/// The longest status that is read: that of some thousand resources.
+/// Maximum status response size; enough for several thousand resources.
 const ANSWER_BYTES_MAX: u64 = 2 << 20;
-/// The most characters of a server's own words that a reason contains.
+/// Maximum characters of a server's message to include in an error.
 const WORDS_MAX: usize = 300;
 
-/// What a request needs.
+/// An HTTP client with a cluster's credentials.
 pub(super) struct Client {
     agent: Agent,
     login: String,
@@ -30,7 +30,7 @@ impl Client {
         Ok(Client { agent, login: format!("Bearer {}", token.trim()) })
     }
 
-    /// The status of the cluster, as the server at this address knows it; or why there is none.
+    /// Fetches the cluster status from the server at `url`.
     pub(super) fn status(&self, url: &str) -> Result<Status, String> {
         let request = self.agent.get(format!("{url}/api/v1/status"));
         let answer = request.header("Authorization", &self.login).call();

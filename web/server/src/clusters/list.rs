@@ -15,32 +15,32 @@ use axum::http::Uri;
 
 use crate::requests::is_here;
 
-/// The number of clusters: each has a thread.
+/// Maximum number of clusters; each uses a thread.
 const CLUSTERS_MAX: usize = 32;
-/// The number of servers of one cluster.
+/// Maximum servers per cluster.
 const SERVERS_MAX: usize = 8;
 
 const SETTINGS: [&str; 3] = ["url", "token_file", "ca_file"];
 
-/// How to ask a cluster.
+/// Connection settings for a cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) name: String,
-    /// Its servers, such as `https://berlin-a:7630`.
+    /// Server URLs, such as `https://berlin-a:7630`.
     pub(super) urls: Vec<String>,
     /// The file with the API token.
     pub(super) token_file: PathBuf,
-    /// The file with the certificates to trust; only servers on this host do without.
+    /// The CA file; optional only for servers on this host.
     pub(super) ca_file: Option<PathBuf>,
 }
 
 /// A cluster's name with its settings.
 type Section<'a> = (&'a str, Vec<(&'a str, &'a str)>);
 
-/// Reads a list.
+/// Parses a cluster list.
 ///
 /// # Errors
-/// If something in it is wrong or missing.
+/// If a setting is invalid or missing.
 pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Entry>> {
     let mut sections: Vec<Section<'_>> = Vec::new();
     for (line, text) in (1..).zip(text.lines().map(str::trim)) {
@@ -101,7 +101,7 @@ impl Entry {
     }
 }
 
-/// Checks the address of a server, which gets a token. Returns it without a slash at its end.
+/// Validates the URL of a server that will receive a token, and strips a trailing slash.
 fn server(text: &str) -> anyhow::Result<String> {
     let uri: Uri = text.parse().with_context(|| format!("'{text}' is not a URL"))?;
     let authority = uri.authority().map(|authority| authority.as_str()).unwrap_or_default();

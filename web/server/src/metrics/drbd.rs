@@ -1,4 +1,4 @@
-//! What DRBD says about its devices on this node, from `drbdsetup status --json` (DRBD 9).
+//! Metrics for this node's DRBD devices, from `drbdsetup status --json` (DRBD 9).
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,10 +13,10 @@ use serde::Deserialize;
 use super::{Labels, flag, many};
 
 const PROGRAM: &str = "/usr/sbin/drbdsetup";
-/// Where a handler for DRBD leaves a file for each volume with a split brain. The exporter's documentation
-/// says how to set it up.
+/// Directory in which a DRBD handler creates a file for each volume with a split brain. See the exporter's
+/// documentation for the setup.
 const SPLIT_BRAINS: &str = "/run/drbd/splitbrain";
-/// How long it may take, in seconds, and how long it is waited for: it cannot be ended while it waits in the
+/// Timeout for `drbdsetup` in seconds, and how long to wait for it; it cannot be killed while blocked in the
 /// kernel.
 const PATIENCE: &str = "5";
 const WAIT: Duration = Duration::from_secs(6);
@@ -81,7 +81,7 @@ struct PeerDevice {
     percent_in_sync: f64,
 }
 
-/// All resources of this node; none if there is no DRBD, or it does not answer.
+/// This node's resources; empty if DRBD is absent or does not respond.
 pub(super) fn resources() -> Vec<Resource> {
     static IS_ASKED: AtomicBool = AtomicBool::new(false);
     match Path::new(PROGRAM).exists() {
@@ -90,7 +90,7 @@ pub(super) fn resources() -> Vec<Resource> {
     }
 }
 
-/// What `ask` finds in time. Nothing, if it takes longer, or if it has not ended since the last time.
+/// Runs `ask` with a timeout. Returns nothing if it times out or the previous call is still running.
 fn once_at_a_time<T: Send + 'static>(
     is_asked: &'static AtomicBool,
     wait: Duration,
@@ -103,7 +103,7 @@ fn once_at_a_time<T: Send + 'static>(
     let asking = thread::Builder::new().name("drbd".to_owned()).spawn(move || {
         let found = ask();
         is_asked.store(false, Ordering::Release);
-        // Nobody waits for it any more if it has taken too long.
+        // The receiver is gone after a timeout.
         let _ = sender.send(found);
     });
     if asking.is_err() {

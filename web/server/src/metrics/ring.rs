@@ -1,4 +1,4 @@
-//! Votes, and how well the nodes hear each other.
+//! Vote and connectivity metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What only the daemon can tell: it belongs to root, as do the disks for fencing. It has that in its
-//! statistics, which `corosync-cmapctl -m stats` shows as well.
+//! Metrics that only the daemon can provide, because its process and the fencing disks belong to root. They
+//! come from its statistics, which `corosync-cmapctl -m stats` also shows.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,10 +13,10 @@ use prometheus_client::registry::Registry;
 
 use super::{Labels, many};
 
-/// What the keys begin with.
+/// Key prefix.
 const PREFIX: &str = "stats.systole.";
 
-/// The statistics, by the rest of their keys. A daemon of another release may have others.
+/// The statistics by key suffix. A daemon of another release may have different ones.
 pub(super) struct Statistics(BTreeMap<String, String>);
 
 impl Statistics {
@@ -49,7 +49,7 @@ impl Statistics {
         }
     }
 
-    /// `None` if the daemon does not count that.
+    /// `None` if the daemon does not provide this histogram.
     fn planning(&self) -> Option<Durations> {
         let value = |name: &str| self.0.get(&format!("planning.{name}"))?.parse::<u64>().ok();
         let (count, total_us) = (value("count")?, value("total_us")?);
@@ -94,7 +94,7 @@ impl Statistics {
 struct Durations {
     count: u64,
     total_s: f64,
-    /// Upper limits in seconds, each with the number of values between it and the one before.
+    /// Upper bounds in seconds, each with its non-cumulative count.
     buckets: Vec<(f64, u64)>,
 }
 
@@ -108,7 +108,7 @@ impl EncodeMetric for Durations {
     }
 }
 
-/// Those of a node with two disks, one of which cannot be read.
+/// Statistics of a node with two disks, one of them unreadable.
 #[cfg(test)]
 pub(super) fn recorded() -> Statistics {
     let all = [

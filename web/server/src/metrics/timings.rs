@@ -1,7 +1,7 @@
-//! How long the cluster has taken for what matters, as histograms.
+//! Histograms of the cluster's reaction times.
 //!
-//! They are made from what the cluster remembers, whenever somebody asks for metrics. Only what has
-//! happened since the start of this process counts, so that counters grow from zero.
+//! They are updated from the cluster's history at each scrape. Only events since this process started are
+//! counted, so counters start at zero.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -10,10 +10,9 @@ use crm_history::{Absence, Outcome, Transition};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-/// The number of events that are remembered as counted.
+/// Number of counted events remembered for deduplication.
 const COUNTED_MAX: usize = 4096;
 
-/// The histograms.
 #[derive(Debug)]
 pub(crate) struct Timings {
     detection: Histogram,
@@ -25,9 +24,9 @@ pub(crate) struct Timings {
 
 #[derive(Debug)]
 struct Counted {
-    /// What has begun earlier does not count any more.
+    /// Events that began earlier are ignored.
     since_ms: u64,
-    /// When something began, what kind it is of, and its name.
+    /// Counted events: start time, kind and name.
     events: BTreeSet<(u64, &'static str, String)>,
 }
 
@@ -48,7 +47,7 @@ fn histogram() -> Histogram {
 }
 
 impl Timings {
-    /// Counts what begins after this time, in milliseconds since the epoch.
+    /// Counts events that begin after `since_ms`, in milliseconds since the epoch.
     pub(crate) fn new(since_ms: u64) -> Timings {
         Timings {
             detection: histogram(),
@@ -59,7 +58,7 @@ impl Timings {
         }
     }
 
-    /// Adds what is new.
+    /// Adds new events.
     pub(crate) fn update(&self, absences: &[Absence], transitions: &[Transition]) {
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         let mut add = |to: &Histogram, kind, name: &str, from_ms: u64, to_ms: u64| {
@@ -73,7 +72,7 @@ impl Timings {
             add(&self.detection, "detection", node, since_ms, given_up.at_ms);
             let Some(fenced_ms) = absence.fenced_ms else { continue };
             add(&self.fence, "fence", node, given_up.at_ms, fenced_ms);
-            // The first plan that was carried out in full once the node was known to be down.
+            // The first transition that completed after the node was confirmed down.
             let complete = transitions.iter().filter(|t| t.outcome == Outcome::Complete);
             let ends = complete.map(|t| t.ended_ms).filter(|ended_ms| *ended_ms >= fenced_ms);
             if let Some(ended_ms) = ends.min() {

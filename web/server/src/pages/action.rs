@@ -1,7 +1,7 @@
-//! Changes by hand: first what one would do, then doing it.
+//! Operator actions with preview and confirmation.
 //!
-//! Both have the same address: reading it shows the effects, and the form there sends the version
-//! of the configuration that they were predicted for. If that has changed, they are shown again.
+//! Both steps use the same URL: `GET` shows the effects, and its form submits the configuration version they
+//! were predicted for. If the version has changed, the preview is shown again.
 
 use askama::Template;
 use axum::Json;
@@ -17,7 +17,7 @@ use crate::api::{configuration, nodes, resources};
 use crate::app::App;
 use crate::problem::Problem;
 
-/// In the address after the configuration has changed while somebody looked at the effects.
+/// Query string added when the configuration changed during the preview.
 const OUTDATED: &str = "outdated=true";
 
 #[derive(Template)]
@@ -34,21 +34,21 @@ struct Page {
     change: Changed,
 }
 
-/// What is to be done, in words.
+/// A description of the action.
 struct Plan {
     title: String,
-    /// What the prediction does not say.
+    /// A note on effects that the prediction does not show.
     note: &'static str,
     /// The page to return to.
     back: String,
-    /// Whether it does something even if the configuration stays as it is.
+    /// Whether the action has an effect even without a configuration change.
     acts: bool,
 }
 
-/// Whether somebody wants to see what a change would do, or has agreed to it.
+/// Whether the request is a preview or a confirmation.
 pub(super) struct Step {
     path: String,
-    /// The version of the configuration that he has seen the effects for.
+    /// The configuration version whose preview the user confirmed.
     agreed: Option<String>,
 }
 
@@ -89,7 +89,7 @@ impl Step {
         };
         let Plan { title, note, back, acts } = plan;
         if self.agreed.is_some() {
-            // Only what has changed the configuration can be undone.
+            // Only configuration changes can be undone.
             let id = if change.changes.is_empty() { "" } else { &change.version };
             return Ok(Redirect::to(&format!("{back}?done={id}")).into_response());
         }
@@ -107,7 +107,7 @@ impl Step {
     }
 }
 
-/// Something to do with a resource.
+/// Handles an action on a resource.
 pub(super) async fn resource(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,
@@ -144,7 +144,7 @@ pub(super) async fn resource(
     step.respond(frame, plan, answer)
 }
 
-/// Something to do with a node.
+/// Handles an action on a node.
 pub(super) async fn node(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,
@@ -181,7 +181,7 @@ pub(super) async fn node(
     step.respond(frame, plan, answer)
 }
 
-/// Undoing a change of the configuration.
+/// Handles undoing a configuration change.
 pub(super) async fn undo(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,
@@ -196,9 +196,9 @@ pub(super) async fn undo(
     step.respond(frame, plan, answer)
 }
 
-/// What an address says after a change.
+/// Query parameters of the page shown after a change.
 #[derive(Deserialize)]
 pub(super) struct After {
-    /// The version that the change led to, or nothing if it cannot be undone.
+    /// The resulting version; empty if the change cannot be undone.
     pub(super) done: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! All clusters that this server knows of, with a line for each.
+//! Overview of all known clusters, one per row.
 
 use askama::Template;
 use axum::extract::State as Shared;
@@ -12,7 +12,7 @@ use super::tone::Tone;
 use crate::app::App;
 use crate::clusters::{Known, Other};
 
-/// How many of the things that need attention in a cluster are shown. Its own console has all of them.
+/// Maximum alerts shown per cluster. Its own console shows all of them.
 const MATTERS_MAX: usize = 5;
 
 #[derive(Template)]
@@ -25,7 +25,6 @@ struct Page {
     at: String,
 }
 
-/// A cluster.
 #[derive(Debug)]
 struct Row {
     name: String,
@@ -33,14 +32,13 @@ struct Row {
     tone: Tone,
     verdict: String,
     matters: Vec<String>,
-    /// How many more there are.
+    /// Number of alerts not shown.
     further: usize,
     nodes: String,
     running: String,
     heard: Option<Moment>,
 }
 
-/// The page.
 pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
     let own = match app.daemon.run(&user.name, status::of).await {
         Ok(status) => Row::of(status.cluster.clone(), "/", &status, Date::now().epoch()),
@@ -78,7 +76,7 @@ impl Row {
         }
     }
 
-    /// What an old status says is not shown: it may have become wrong.
+    /// Does not show a stale status, which may be wrong by now.
     fn of_other(name: String, url: &str, known: Known) -> Row {
         match (known.silent, known.heard) {
             (Some((since_s, reason)), heard) => {
@@ -91,7 +89,7 @@ impl Row {
         }
     }
 
-    /// A cluster whose state is not known, for this reason.
+    /// A row for a cluster whose state is unknown, with the reason.
     fn unknown(name: &str, url: &str, tone: Tone, why: &str) -> Row {
         let (name, url, verdict) = (name.to_owned(), url.to_owned(), why.to_owned());
         let (nodes, running) = (String::new(), String::new());
@@ -109,7 +107,7 @@ impl Row {
     }
 }
 
-/// The state of all clusters in a sentence.
+/// Summarizes all clusters in one sentence.
 fn together(rows: &[Row]) -> (Tone, String) {
     let tone = rows.iter().map(|row| row.tone).max().unwrap_or(Tone::Good);
     let wrong = rows.iter().filter(|row| row.tone >= Tone::Warning);

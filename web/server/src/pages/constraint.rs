@@ -1,10 +1,10 @@
-//! Constraints in words.
+//! Describes constraints in plain English.
 
 use std::collections::BTreeSet;
 
 use cib_xml::{Doc, Node};
 
-/// What the constraints on any of these resources say, a sentence each.
+/// Describes the constraints on any of these resources, one sentence each.
 pub(super) fn on(cib: &Doc, ids: &BTreeSet<&str>) -> Vec<String> {
     let section = cib_model::section(cib.root(), "constraints");
     let all = section.into_iter().flat_map(|section| section.children());
@@ -12,7 +12,7 @@ pub(super) fn on(cib: &Doc, ids: &BTreeSet<&str>) -> Vec<String> {
     all.filter(concerns).map(words).collect()
 }
 
-/// What all constraints say, a sentence each.
+/// Describes all constraints, one sentence each.
 pub(super) fn all(cib: &Doc) -> Vec<String> {
     let section = cib_model::section(cib.root(), "constraints");
     section.into_iter().flat_map(|section| section.children()).map(words).collect()

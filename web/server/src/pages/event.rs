@@ -1,4 +1,4 @@
-//! One reaction of the cluster: its actions on a timeline, and what was logged meanwhile.
+//! The transition page: its actions on a timeline, and the log messages from that time.
 
 use askama::Template;
 use axum::extract::{Path, State as Shared};
@@ -14,7 +14,7 @@ use crate::app::App;
 use crate::problem::Problem;
 use crate::record;
 
-/// Messages from this long before and after it are shown.
+/// Log messages within this margin around the transition are shown.
 const AROUND_MS: u64 = 500;
 
 #[derive(Template)]
@@ -26,11 +26,11 @@ struct Page {
     took: String,
     steps: Vec<Step>,
     lines: Vec<Line>,
-    /// Why there may be others.
+    /// Reasons why log messages may be missing.
     lacking: Vec<String>,
 }
 
-/// An action, with its place on the timeline in per mille of the whole time.
+/// An action, with its position on the timeline in per mille of the total duration.
 #[derive(Debug, PartialEq, Eq)]
 struct Step {
     text: String,
@@ -50,7 +50,6 @@ struct Line {
     text: String,
 }
 
-/// The page.
 pub(super) async fn show(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,
@@ -62,7 +61,7 @@ pub(super) async fn show(
             return Ok(None);
         };
         let from_ms = earliest_ms(&transition).saturating_sub(AROUND_MS);
-        // The rest of the page is there even if the daemon is of a release that has no answer.
+        // Show the rest of the page even if the daemon's release does not support log queries.
         let logs = record::logs(cluster, from_ms, transition.ended_ms + AROUND_MS);
         Ok(Some((transition, logs.map_err(|error| format!("{error:#}")))))
     });
@@ -86,13 +85,13 @@ pub(super) async fn show(
     })
 }
 
-/// When the first thing happened: a fence among the actions may have ended before the transition began.
+/// The earliest event time. A fence may have ended before the transition began.
 fn earliest_ms(transition: &Transition) -> u64 {
     let fences = transition.actions.iter().filter(|action| action.resource.is_empty());
     fences.map(|fence| fence.at_ms).fold(transition.at_ms, u64::min)
 }
 
-/// The messages of all nodes by their time, and why there may be others.
+/// Merges all nodes' messages by time, and lists the reasons why some may be missing.
 fn merged(logs: Vec<NodeLog>, begun_ms: u64) -> (Vec<Line>, Vec<String>) {
     let lacks = |log: &NodeLog| Some(format!("{}: {}", log.node, log.lacks.as_ref()?));
     let lacking = logs.iter().filter_map(lacks).collect();
@@ -112,13 +111,13 @@ fn merged(logs: Vec<NodeLog>, begun_ms: u64) -> (Vec<Line>, Vec<String>) {
     (all.into_iter().map(line).collect(), lacking)
 }
 
-/// The time since the beginning, as on a stopwatch.
+/// Formats the time elapsed since the start.
 fn offset(at_ms: u64, begun_ms: u64) -> String {
     let sign = if at_ms < begun_ms { '-' } else { '+' };
     format!("{sign}{}", duration(at_ms.abs_diff(begun_ms)))
 }
 
-/// The actions in the order in which they began.
+/// The actions, sorted by start time.
 fn steps(transition: &Transition) -> Vec<Step> {
     let begin = |action: &Action| action.at_ms.saturating_sub(action.ran_ms.unwrap_or(0));
     let begun_ms = transition.at_ms;
@@ -127,7 +126,7 @@ fn steps(transition: &Transition) -> Vec<Step> {
     let mut actions: Vec<&Action> = transition.actions.iter().collect();
     actions.sort_by_key(|action| begin(action));
     let step = |action: &Action| {
-        // The clocks of the nodes differ.
+        // Clamp, because node clocks differ.
         let place = |ms: u64| ms.saturating_sub(begun_ms).min(whole) * 1000 / whole;
         let (from, to) = (place(begin(action)), place(action.at_ms));
         Step {
@@ -135,7 +134,7 @@ fn steps(transition: &Transition) -> Vec<Step> {
             node: action.node.clone(),
             tone: if action.has_failed() { Tone::Bad } else { Tone::Good },
             begin: from.min(990),
-            // Short ones have to be seen as well.
+            // A minimum width keeps short actions visible.
             width: (to - from).max(10),
             after: offset(begin(action), begun_ms),
             took: action.ran_ms.map_or_else(String::new, duration),
@@ -164,7 +163,7 @@ mod tests {
             "input": null, "outcome": "complete", "why": null, "planned": 2, "left": 0, "actions": []
         });
         let mut transition: Transition = serde_json::from_value(transition).unwrap();
-        // The clock of the second node is late.
+        // The second node's clock is behind.
         transition.actions = vec![action("start", 12_000, 1000), action("stop", 9_990, 500)];
         let steps = steps(&transition);
         let places: Vec<_> = steps.iter().map(|s| (s.text.as_str(), s.begin, s.width)).collect();

@@ -1,4 +1,4 @@
-//! What all pages have in common: who sees them, and what is shown if there is no page.
+//! Shared page infrastructure: layout, authentication and error pages.
 
 use askama::Template;
 use axum::extract::FromRequestParts;
@@ -10,12 +10,12 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// What surrounds the content of a page.
+/// The layout data around a page's content.
 #[derive(Default)]
 pub(super) struct Frame {
-    /// Who is logged in; empty if that is not known.
+    /// The logged-in user; empty if unknown.
     pub(super) user: String,
-    /// The entry of the menu that leads here, or to the page above this one.
+    /// The menu entry of this page or its parent.
     pub(super) entry: &'static str,
     /// The names of other clusters, and the addresses of their consoles.
     pub(super) clusters: Vec<(String, String)>,
@@ -29,7 +29,7 @@ impl Frame {
     }
 }
 
-/// Somebody who is logged in. Others are sent to the login form, and come back from there.
+/// A logged-in user. Other visitors are redirected to the login form and back.
 pub(super) struct Visitor(pub(super) User);
 
 impl FromRequestParts<App> for Visitor {
@@ -39,7 +39,7 @@ impl FromRequestParts<App> for Visitor {
         match User::from_request_parts(parts, app).await {
             Ok(user) => Ok(Visitor(user)),
             Err(problem) if problem.code() == StatusCode::UNAUTHORIZED => {
-                // What was agreed to shows its effects once more: the form has the same address.
+                // A confirmed action returns to its preview, which has the same URL.
                 let back = parts.uri.path_and_query().map_or("/", |back| back.as_str());
                 let back = back.replace('%', "%25").replace('&', "%26").replace('+', "%2B");
                 Err(Redirect::to(&format!("/login?next={back}")).into_response())
@@ -49,10 +49,10 @@ impl FromRequestParts<App> for Visitor {
     }
 }
 
-/// A page, or why there is none.
+/// A rendered page or an error.
 pub(super) type Shown = Result<Html<String>, Fault>;
 
-/// Makes a page from its template.
+/// Renders a page's template.
 pub(super) fn render(page: &impl Template) -> Shown {
     page.render().map(Html).map_err(|error| {
         let text = format!("this page cannot be made: {error}");
@@ -60,7 +60,7 @@ pub(super) fn render(page: &impl Template) -> Shown {
     })
 }
 
-/// A problem as a page.
+/// An error page.
 pub(super) struct Fault(pub(super) Problem);
 
 impl From<Problem> for Fault {
@@ -102,7 +102,7 @@ impl IntoResponse for Fault {
             ),
             _ => ("That did not work", "The overview shows the present state."),
         };
-        // Whoever is not logged in sees the login form instead.
+        // Only logged-in users get here; others see the login form.
         let frame = Frame { user: "you".to_owned(), ..Frame::default() };
         match render(&ProblemPage { frame, title, advice, problem }) {
             Ok(page) => (status, page).into_response(),

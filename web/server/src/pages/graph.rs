@@ -1,4 +1,4 @@
-//! How resources depend on each other, as a picture and in words.
+//! The resource dependency graph, as a diagram and as text.
 
 mod layout;
 
@@ -17,9 +17,9 @@ use super::tone::Tone;
 use crate::app::App;
 use layout::{Box, HEIGHT, Kind, Line, Picture, WIDTH, place};
 
-/// The most resources in the picture.
+/// Maximum resources in the diagram.
 const DRAWN_MAX: usize = 200;
-/// The most letters in a box.
+/// Maximum characters per box.
 const LETTERS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -31,13 +31,13 @@ struct Page {
     boxes: Vec<Shape>,
     lines: Vec<Line>,
     words: Vec<String>,
-    /// Resources without any.
+    /// Resources without constraints.
     free: Vec<String>,
     is_too_large: bool,
     at: String,
 }
 
-/// A resource in the picture.
+/// A resource in the diagram.
 struct Shape {
     at: Box,
     id: String,
@@ -74,9 +74,8 @@ impl Plan {
     }
 }
 
-/// The page.
 pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
-    // Many constraints take a while, in which others are served.
+    // Lay out in the blocking task, because many constraints take a while.
     let read = app.daemon.run(&user.name, |cluster| {
         let state = State::read(cluster)?;
         let plan = Plan::of(&state);
@@ -99,7 +98,7 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
         })
     };
     let mut boxes: Vec<Shape> = drawn.iter().zip(picture.boxes).filter_map(shape).collect();
-    // With the Tab key, one goes through the picture as one reads it.
+    // Make the tab order match the reading order.
     boxes.sort_by_key(|shape| (shape.at.y, shape.at.x));
     render(&Page {
         frame: Frame::new(&app, &user, "graph"),
@@ -121,8 +120,7 @@ fn short(text: &str) -> String {
     }
 }
 
-/// Which resource comes before or decides about which other one. Parts of groups and clones count as
-/// these.
+/// The order and colocation edges between resources. Members of groups and clones are mapped to their parent.
 fn edges(cib: &Doc) -> Vec<(String, String, Kind)> {
     let configuration = cib.root().child("configuration");
     let resources = configuration.and_then(|c| c.child("resources"));
@@ -153,8 +151,8 @@ fn edges(cib: &Doc) -> Vec<(String, String, Kind)> {
             Kind::After => add(constraint.attr("first"), constraint.attr("then"), kind),
             _ => add(constraint.attr("with-rsc"), constraint.attr("rsc"), kind),
         }
-        // Members depend on the one before, unless the set says otherwise. A set starts after the one before it, but
-        // decides where that one runs.
+        // Members depend on the previous one unless the set disables that. A set starts after the previous
+        // set, but determines that set's placement.
         let mut before: [Vec<Node<'_>>; 2] = Default::default();
         for set in constraint.children_named("resource_set") {
             let members: Vec<Node<'_>> = set.children_named("resource_ref").collect();

@@ -1,4 +1,4 @@
-//! What has happened: changes of the configuration, what the cluster did, and fencing.
+//! The history page: configuration changes, transitions and fencing.
 
 use askama::Template;
 use axum::extract::{Query, State as Shared};
@@ -35,7 +35,7 @@ struct Event {
     lines: Vec<String>,
     /// The id of a change that can be undone.
     undo: Option<String>,
-    /// The id of something that has a page of its own.
+    /// The id of an entry that has a detail page.
     page: Option<String>,
 }
 
@@ -45,7 +45,6 @@ impl Event {
     }
 }
 
-/// The page.
 pub(super) async fn show(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,

@@ -19,18 +19,18 @@ struct Page {
     frame: Frame,
     user: String,
     next: String,
-    /// Why the login was refused, and what to do.
+    /// Why the login was rejected, with the remedy.
     refused: Option<String>,
 }
 
-/// Where to go after the login.
+/// The redirect target after login.
 #[derive(Deserialize)]
 pub(super) struct Way {
     #[serde(default)]
     next: String,
 }
 
-/// What was entered.
+/// The submitted form.
 #[derive(Deserialize)]
 pub(super) struct Entered {
     user: String,
@@ -56,7 +56,7 @@ pub(super) async fn show(Query(way): Query<Way>) -> Shown {
     form(String::new(), own_path(way.next), None)
 }
 
-/// Begins a session, or shows the form again with the reason why not.
+/// Starts a session, or shows the form again with the error.
 pub(super) async fn log_in(
     State(app): State<App>,
     Extension(peer): Extension<Peer>,

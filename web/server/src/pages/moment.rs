@@ -1,4 +1,4 @@
-//! Times and durations as people read them. Numbers stay on one line with their units.
+//! Human-readable times and durations. Numbers are joined to their units with non-breaking spaces.
 
 use cli_operator::rough;
 use cli_tools::dates::Date;
@@ -6,14 +6,14 @@ use cli_tools::dates::Date;
 /// A moment in the past.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Moment {
-    /// How long ago, roughly.
+    /// Approximate relative time.
     pub(super) ago: String,
     /// Date and time, in the time zone of this host.
     pub(super) exact: String,
 }
 
 impl Moment {
-    /// The present time of day with its date.
+    /// The current date and time.
     pub(super) fn now() -> String {
         Date::local(Date::now().epoch()).text(true)
     }
@@ -26,7 +26,7 @@ impl Moment {
     }
 }
 
-/// A duration with as many digits as matter.
+/// Formats a duration with appropriate precision.
 pub(super) fn duration(ms: u64) -> String {
     match ms {
         ..10_000 => format!("{}.{:02}\u{a0}s", ms / 1000, ms % 1000 / 10),

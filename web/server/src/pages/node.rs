@@ -1,4 +1,4 @@
-//! A node: its state, what runs on it, and whether the others can reach and fence it.
+//! The node page: state, resources, connectivity and fence readiness.
 
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
@@ -28,9 +28,9 @@ struct Page {
     may_change: bool,
     is_standby: bool,
     is_maintained: bool,
-    /// The story of its absence.
+    /// The outage timeline.
     absence: Option<String>,
-    /// Whether the others can fence it, in words.
+    /// A description of the node's fence readiness.
     fencing: String,
     running: Vec<Running>,
     links: Vec<LinkHealth>,
@@ -44,7 +44,6 @@ struct Running {
     since: Option<Moment>,
 }
 
-/// The page.
 pub(super) async fn show(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,

@@ -1,4 +1,4 @@
-//! The first page: whether the cluster is well, what is wrong, and what to do about it.
+//! The overview page: cluster health, problems and remedies.
 
 use askama::Template;
 use axum::extract::State as Shared;
@@ -11,7 +11,7 @@ use super::state::State;
 use super::tone::Tone;
 use crate::app::App;
 
-/// Names in a sentence; more are counted.
+/// Maximum names listed in a sentence; the rest are counted.
 const NAMES_MAX: usize = 3;
 
 #[derive(Template)]
@@ -28,11 +28,11 @@ struct Page {
     at: String,
 }
 
-/// Something that needs attention.
+/// An alert.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Matter {
     pub(super) text: String,
-    /// The resource whose page says more.
+    /// The resource whose page has details.
     resource: Option<String>,
 }
 
@@ -48,7 +48,7 @@ struct Node {
     running: usize,
 }
 
-/// A line of the table of resources.
+/// A row of the resource table.
 struct Row {
     depth: usize,
     id: String,
@@ -60,7 +60,6 @@ struct Row {
     failure: Option<String>,
 }
 
-/// The page.
 pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
     let state = app.daemon.run(&user.name, State::read).await?;
     let matters = matters(&state.status);
@@ -136,7 +135,7 @@ fn is_lost(resource: &Resource) -> bool {
     resource.notes.iter().any(|note| note == status::LOST)
 }
 
-/// How many of a resource's parts are active, and how many there are.
+/// The number of active and total members of a resource.
 pub(super) fn active(resource: &Resource) -> (usize, usize) {
     if resource.members.is_empty() {
         return (usize::from(!resource.nodes.is_empty() && !is_lost(resource)), 1);
@@ -145,12 +144,12 @@ pub(super) fn active(resource: &Resource) -> (usize, usize) {
     parts.fold((0, 0), |sum, part| (sum.0 + part.0, sum.1 + part.1))
 }
 
-/// Whether the parts are instances, of which one is enough.
+/// Whether the members are clone instances, of which one is enough.
 fn has_instances(resource: &Resource) -> bool {
     matches!(resource.agent.as_str(), "(clone)" | "(bundle)")
 }
 
-/// The resources that should run and do not.
+/// The resources that should be running but are not.
 fn down(resource: &Resource) -> Vec<&str> {
     let (active, _) = active(resource);
     match resource.members.is_empty() {
@@ -167,7 +166,7 @@ fn down(resource: &Resource) -> Vec<&str> {
     }
 }
 
-/// How good the state of a resource is, with all its parts.
+/// The severity of a resource's state, including its members.
 pub(super) fn tone(resource: &Resource) -> Tone {
     let noted = |what: &str| resource.notes.iter().any(|note| note.starts_with(what));
     let (active, all) = active(resource);
@@ -203,7 +202,7 @@ fn add_rows(state: &State, resource: &Resource, depth: usize, rows: &mut Vec<Row
         since: past.since,
         failure: past.failure,
     });
-    // A clone has an instance for each node, also for those that are down.
+    // A clone has an instance for each node, including nodes that are down.
     let spare = |member: &Resource| {
         has_instances(resource)
             && active(resource).0 > 0
@@ -215,7 +214,7 @@ fn add_rows(state: &State, resource: &Resource, depth: usize, rows: &mut Vec<Row
     }
 }
 
-/// What needs attention, with the remedy or the way to it.
+/// The alerts, each with a remedy or a link to one.
 pub(super) fn matters(status: &Status) -> Vec<Matter> {
     let plain = |text: &String| Matter { text: text.clone(), resource: None };
     let mut all: Vec<Matter> = status.attention.iter().map(plain).collect();
@@ -258,7 +257,7 @@ pub(super) fn list(names: &[&str]) -> String {
     }
 }
 
-/// The state of the cluster in a sentence.
+/// Summarizes the cluster state in one sentence.
 pub(super) fn verdict(status: &Status, matters: usize) -> (Tone, String) {
     let down: Vec<&str> = status.resources.iter().flat_map(down).collect();
     let (running, _) =
@@ -287,7 +286,7 @@ pub(super) fn verdict(status: &Status, matters: usize) -> (Tone, String) {
     }
 }
 
-/// A number of things.
+/// Formats a count with its noun.
 fn count(number: usize, thing: &str) -> String {
     format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
 }

@@ -1,4 +1,4 @@
-//! A resource: why it is where it is, what it does there, and what has failed.
+//! The resource page: placement, operations and failures.
 
 use std::collections::BTreeSet;
 
@@ -32,25 +32,25 @@ struct Page {
     part_of: Option<String>,
     why: Explanation,
     done: Option<String>,
-    /// What the user may do with it.
+    /// The user's permissions on the resource.
     may: May,
     is_disabled: bool,
     is_unmanaged: bool,
-    /// Whether somebody has moved it by hand.
+    /// Whether the resource was moved manually.
     is_bound: bool,
-    /// Where it could be moved to.
+    /// Nodes that the resource could be moved to.
     others: Vec<String>,
     parameters: Vec<(String, String)>,
     options: Vec<(String, String)>,
     constraints: Vec<String>,
-    /// How soon it runs again after a failure.
+    /// The expected recovery time after a failure.
     recovery: Option<String>,
     operations: Vec<Operation>,
     failures: Vec<String>,
     at: String,
 }
 
-/// What a user may do with a resource.
+/// A user's permissions on a resource.
 struct May {
     change: bool,
     place: bool,
@@ -65,13 +65,12 @@ struct Operation {
     result: &'static str,
     at: Option<Moment>,
     took: String,
-    /// How long it usually takes, and at worst.
+    /// Typical and worst-case duration.
     usual: String,
-    /// How long it may take.
+    /// The timeout.
     limit: String,
 }
 
-/// The page.
 pub(super) async fn show(
     Shared(app): Shared<App>,
     Visitor(user): Visitor,
@@ -80,7 +79,7 @@ pub(super) async fn show(
 ) -> Shown {
     let rights = Rights::of(&app, &user).await?;
     let asked = id.clone();
-    // An explanation takes many plans, which must not hold up other requests.
+    // An explanation computes many plans, which must not block other requests.
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
         let why = explain::of(state.cib.clone(), &asked, None)?;
@@ -131,14 +130,14 @@ pub(super) async fn show(
     })
 }
 
-/// The resource with all that it is part of, and all its parts.
+/// The resource with its ancestors and descendants.
 fn family(element: Node<'_>) -> BTreeSet<&str> {
     let above = std::iter::successors(element.parent(), |above| above.parent());
     let all = above.chain(element.descendants()).filter(|node| KINDS.contains(&node.name()));
     all.filter_map(|node| node.attr("id")).collect()
 }
 
-/// Whether a resource is the one with this id, or a part of it.
+/// Whether `rsc` is the resource with this id or one of its descendants.
 fn belongs(view: &Overview, rsc: &RscView, id: &str) -> bool {
     *rsc.id == *id
         || *rsc.shown_id == *id
@@ -168,7 +167,7 @@ fn operations(
             let (tone, result) = match op.status {
                 Some(-1) => (Tone::Busy, "under way"),
                 _ if code == op.target_rc || code == 0 => (Tone::Good, exit_status_text(code)),
-                // A resource that does not run yet is what a first check should find.
+                // "Not running" is the expected result of a probe.
                 _ if op.is_probe() => (Tone::Off, exit_status_text(code)),
                 _ => (Tone::Bad, exit_status_text(code)),
             };
@@ -193,7 +192,7 @@ fn operations(
     all
 }
 
-/// How soon a resource runs again once it has failed, as far as its past tells.
+/// Estimates a resource's recovery time from its history.
 fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
     let id = element.attr("id")?;
     let operations = element.children_named("operations").flat_map(|all| all.children_named("op"));
@@ -210,7 +209,7 @@ fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
     ))
 }
 
-/// How long an operation may take, if the configuration says so.
+/// An operation's configured timeout, if any.
 fn limit(element: Option<Node<'_>>, action: &str, interval_ms: u32) -> String {
     let all = element.into_iter().flat_map(|e| e.children_named("operations"));
     let mut all = all.flat_map(|operations| operations.children_named("op"));
@@ -219,7 +218,7 @@ fn limit(element: Option<Node<'_>>, action: &str, interval_ms: u32) -> String {
     found.and_then(|op| op.attr("timeout")).unwrap_or("default").to_owned()
 }
 
-/// The failures that are not cleaned up yet, the newest first.
+/// The failures not yet cleaned up, newest first.
 fn failures(state: &State, id: &str) -> Vec<String> {
     let view = &state.view;
     let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! What a user may change, so that pages offer nothing else. The daemon checks each change again.
+//! A user's permissions, so that pages offer only allowed actions. The daemon checks each change again.
 
 use cib_store::Who;
 use cib_store::acl::{self, Access, StatePart};
@@ -10,17 +10,16 @@ use crate::app::App;
 use crate::daemon::act_for;
 use crate::problem::Problem;
 
-/// The rights of a user.
 pub(super) struct Rights {
     who: Who,
     cib: Doc,
-    /// His access to each element, if access rules apply to him.
+    /// Access per element, if the user is subject to ACLs.
     access: Option<Vec<Access>>,
 }
 
 impl Rights {
     /// # Errors
-    /// If the daemon cannot be asked.
+    /// If the daemon is unreachable.
     pub(super) async fn of(app: &App, user: &User) -> Result<Rights, Problem> {
         let name = user.name.clone();
         let read = app.daemon.run_as_itself(move |cluster| {
@@ -28,7 +27,7 @@ impl Rights {
                 Request::ActFor { groups, .. } => groups.unwrap_or_default(),
                 _ => Vec::new(),
             };
-            // His own view of the CIB may not contain the rules.
+            // The user's own view of the CIB may not contain the ACLs.
             let (cib, who) = (cluster.cib()?, Who { user: name, groups, ..Who::default() });
             let restricted = acl::required(&who) && acl::enabled(&cib);
             let access = restricted.then(|| acl::access(&cib, &who));
@@ -37,7 +36,7 @@ impl Rights {
         read.await
     }
 
-    /// Whether he may change a section of the configuration, or what has this id in it.
+    /// Whether the user may change a configuration section, or its element with this id.
     pub(super) fn may_change(&self, section: &str, id: Option<&str>) -> bool {
         let Some(access) = &self.access else { return true };
         let section = cib_model::section(self.cib.root(), section);
@@ -48,7 +47,7 @@ impl Rights {
         found.is_some_and(|node| access[node.id().index()] == Access::Write)
     }
 
-    /// Whether he may clear the failures of a resource.
+    /// Whether the user may clear a resource's failures.
     pub(super) fn may_clean_up(&self, id: &str) -> bool {
         acl::may_write_state(&self.cib, &self.who, None, StatePart::Resource(id))
     }

@@ -1,4 +1,4 @@
-//! What the pages show of the cluster, read in one go.
+//! A snapshot of the cluster state for the pages.
 
 use cib_model::parse_op_key;
 use cib_xml::Doc;
@@ -9,28 +9,27 @@ use crm_scheduler::overview::Overview;
 
 use super::moment::Moment;
 
-/// The state of the cluster.
 pub(super) struct State {
     pub(super) status: Status,
     pub(super) view: Overview,
     pub(super) cib: Doc,
-    /// What this node knows about the others, if the user may see it.
+    /// This node's membership view, if visible to the user.
     pub(super) ring: Option<Membership>,
 }
 
-/// What the history says about a resource.
+/// A resource's recent history.
 pub(super) struct Past {
-    /// Since when it is in its present state on this node.
+    /// When the resource entered its current state on this node.
     pub(super) since: Option<Moment>,
-    /// Its last failure.
+    /// The last failure.
     pub(super) failure: Option<String>,
 }
 
 impl State {
-    /// Asks the daemon.
+    /// Reads the state from the daemon.
     ///
     /// # Errors
-    /// If it cannot be reached, or refuses.
+    /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
         let status = status::of(cluster)?;
         let ring = match cluster.ask_if_allowed(Request::Membership)? {
@@ -41,13 +40,13 @@ impl State {
         Ok(State { status, view: status::view_of(cib.clone()), cib, ring })
     }
 
-    /// The links between this node and another one: how many work, and how many there are.
+    /// The number of working and total links to another node.
     pub(super) fn links(&self, node: &str) -> Option<(usize, usize)> {
         let peer = self.ring.as_ref()?.health.peers.iter().find(|peer| peer.name == node)?;
         Some((peer.links.iter().filter(|link| link.up).count(), peer.links.len()))
     }
 
-    /// What has happened to the resource with this displayed id, and where it is now.
+    /// The history of the resource with this displayed id on its current nodes.
     pub(super) fn past(&self, id: &str, nodes: &[String]) -> Past {
         let name = |node: usize| &*self.view.nodes[node].name;
         let since = status::since(&self.view, id, |at| nodes.iter().any(|node| node == name(at)));

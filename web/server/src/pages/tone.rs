@@ -1,24 +1,24 @@
-//! How good a state is: shown by a colour, and by a sign for those who do not see colours.
+//! Status severity, shown as a colour and, for colour-blind users, a symbol.
 
 use std::fmt;
 
-/// How good a state is, the worst last.
+/// Status severity, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tone {
-    /// As wanted.
+    /// Healthy.
     Good,
-    /// Inactive on purpose.
+    /// Intentionally inactive.
     Off,
-    /// About to change.
+    /// In transition.
     Busy,
-    /// It works, but needs attention.
+    /// Working, but needs attention.
     Warning,
-    /// It does not work.
+    /// Failed.
     Bad,
 }
 
 impl Tone {
-    /// The sign in front of the state.
+    /// The symbol shown before the state.
     pub(super) fn sign(self) -> char {
         match self {
             Tone::Good => '●',
@@ -29,7 +29,7 @@ impl Tone {
         }
     }
 
-    /// Of a node, from its state in words.
+    /// The severity of a node's state text.
     pub(super) fn of_node(state: &str) -> Tone {
         match state {
             "online" => Tone::Good,
@@ -41,7 +41,7 @@ impl Tone {
     }
 }
 
-/// The name of the style.
+/// The CSS class name.
 impl fmt::Display for Tone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,4 +1,4 @@
-//! The collector: where it is, what it wants to know, and what its answers mean.
+//! The OTLP collector client: endpoint, headers and response handling.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,37 +12,37 @@ use ureq::{Agent, Error};
 
 use crate::requests;
 
-/// What the standard variables for exporters begin with. Those for traces alone have another word.
+/// Prefix of the standard exporter variables. Trace-specific ones have an additional component.
 const ALL: &str = "OTEL_EXPORTER_OTLP_";
 const TRACES: &str = "OTEL_EXPORTER_OTLP_TRACES_";
-/// The rest of the names of those that are read.
+/// Suffixes of the supported variables.
 const READ: [&str; 3] = ["ENDPOINT", "HEADERS", "CERTIFICATE"];
-/// The longest answer that is read.
+/// Maximum response size.
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
 
-/// A collector that takes traces by OTLP over HTTP.
+/// A collector that accepts OTLP over HTTP.
 pub(crate) struct Collector {
     uri: Uri,
-    /// They may contain secrets.
+    /// May contain secrets.
     headers: Vec<(HeaderName, HeaderValue)>,
-    /// The file with the certificates to trust, if it is not that of the system.
+    /// The CA file, if not the system's.
     certificates: Option<PathBuf>,
 }
 
-/// Why a trace was not taken.
+/// Why an export failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// It may be taken later.
+    /// Retryable.
     Later(String),
-    /// It never will.
+    /// Permanent.
     Refused(String),
 }
 
 impl Collector {
-    /// The collector that the option `--otlp` or the environment names, if any.
+    /// The collector configured by `--otlp` or the environment, if any.
     ///
     /// # Errors
-    /// If a setting is wrong.
+    /// If a setting is invalid.
     pub(crate) fn configured(option: Option<&str>) -> anyhow::Result<Option<Collector>> {
         let all = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -50,7 +50,7 @@ impl Collector {
         let variables: BTreeMap<String, String> =
             all.filter(|(name, value)| name.starts_with("OTEL_") && !value.is_empty()).collect();
         let Some(collector) = Collector::new(option, &variables)? else { return Ok(None) };
-        // A missing file is better noticed now than with the first trace.
+        // Detect a missing file now instead of at the first trace.
         collector.agent()?;
         let own = |name: &str| {
             let rest = name.strip_prefix(TRACES).or_else(|| name.strip_prefix(ALL));
@@ -94,12 +94,12 @@ impl Collector {
         Ok(Some(Collector { uri, headers: headers.unwrap_or_default(), certificates }))
     }
 
-    /// Its host and port. The rest of the URL may be a secret.
+    /// Host and port only, because the rest of the URL may be secret.
     pub(super) fn address(&self) -> &str {
         self.uri.authority().map_or("", |authority| authority.as_str())
     }
 
-    /// What makes the requests. The certificates may have been replaced since the last one.
+    /// Builds an HTTP agent, rereading the certificates in case they were replaced.
     pub(super) fn agent(&self) -> anyhow::Result<Agent> {
         let trusted = match self.certificates.as_deref() {
             _ if self.uri.scheme_str() == Some("http") => Vec::new(),
@@ -123,7 +123,7 @@ impl Collector {
     }
 }
 
-/// Whether a URL says where to send something, and contains neither a login nor a query.
+/// Whether a URL is absolute and contains neither credentials nor a query.
 fn is_plain(uri: &Uri) -> bool {
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     matches!(uri.scheme_str(), Some("http" | "https"))
@@ -141,18 +141,18 @@ fn headers(variable: &str, text: &str) -> anyhow::Result<Vec<(HeaderName, Header
             let name = HeaderName::from_bytes(name.trim().as_bytes()).ok()?;
             Some((name, HeaderValue::from_bytes(&value).ok()?))
         });
-        // Without the text, which may be a secret.
+        // Omit the text, which may be secret.
         header.with_context(|| format!("header {number} in {variable} is not NAME=VALUE"))
     };
     (1..).zip(pairs).map(header).collect()
 }
 
-/// What an answer means, by the section "OTLP/HTTP Response" of the protocol's specification.
+/// Interprets a response according to "OTLP/HTTP Response" in the specification.
 fn judge(status: u16, answer: &[u8]) -> Result<(), Trouble> {
     match status {
         200..=299 => {
             let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-            // A 64-bit number may be text.
+            // A 64-bit number may be encoded as a string.
             let rejected = answer["partialSuccess"]["rejectedSpans"].to_string();
             match rejected.trim_matches('"').parse::<u64>() {
                 Ok(count @ 1..) => Err(Trouble::Refused(format!("it rejects {count} spans"))),
@@ -164,7 +164,7 @@ fn judge(status: u16, answer: &[u8]) -> Result<(), Trouble> {
     }
 }
 
-/// The file with the certificates that this system trusts.
+/// The system's CA file.
 fn trusted_here() -> anyhow::Result<&'static Path> {
     let known = [
         "/etc/ssl/certs/ca-certificates.crt",

@@ -1,5 +1,5 @@
-//! A transition as a trace, in the JSON encoding of OTLP: ids are hexadecimal, 64-bit numbers are text,
-//! and enums are numbers.
+//! Encodes a transition as an OTLP JSON trace: ids are hexadecimal, 64-bit numbers are strings, and enums are
+//! numbers.
 
 use std::fmt::Display;
 
@@ -13,16 +13,16 @@ const INTERNAL: u8 = 1;
 /// `STATUS_CODE_ERROR`.
 const ERROR: u8 = 2;
 const HOUR_MS: u64 = 3_600_000;
-/// The span that all others of a trace belong to.
+/// The name of a trace's root span.
 const ROOT: &str = "transition";
 
-/// Whether there is anything to tell about it. Most plans find that nothing is to be done.
+/// Whether a transition is worth exporting. Most plans have no actions.
 pub(super) fn is_told(transition: &Transition) -> bool {
     transition.planned > 0 || !transition.actions.is_empty()
 }
 
-/// The request that tells a collector about a transition. `info` is about the node that sends it,
-/// `before` is the previous transition.
+/// The export request for a transition. `info` describes the sending node, and `before` is the previous
+/// transition.
 pub(super) fn request(
     info: &Info,
     transition: &Transition,
@@ -32,12 +32,12 @@ pub(super) fn request(
     let trace = trace_id(&info.cluster, transition);
     let losses = losses(transition, before, absences);
     let mut whole = Span::of(transition);
-    // The reaction includes the time until the loss was noticed.
+    // The trace includes the failure detection time.
     let earliest_ms = losses.iter().map(|span| span.from_ms).min();
     whole.from_ms = whole.from_ms.min(earliest_ms.unwrap_or(u64::MAX));
     let root = span_id(&trace, ROOT);
     let mut spans = vec![whole.json(&trace)];
-    // What a transition has left is done by the next one.
+    // An interrupted transition is continued by the next one.
     let continued = before.filter(|before| {
         is_told(before) && matches!(before.outcome, Outcome::Stopped | Outcome::Lost)
     });
@@ -64,8 +64,8 @@ pub(super) fn request(
     }] })
 }
 
-/// The losses of nodes that have been noticed since the previous transition began, so that this one is
-/// the reaction to them: each from the last sign of life until the others gave the node up.
+/// Spans for the node losses detected since the previous transition began, which this one reacts to. Each
+/// runs from the last heartbeat until the node was declared lost.
 fn losses(transition: &Transition, before: Option<&Transition>, absences: &[Absence]) -> Vec<Span> {
     let Some(before) = before else { return Vec::new() };
     let own = absences.iter().filter_map(|absence| {
@@ -87,13 +87,13 @@ fn losses(transition: &Transition, before: Option<&Transition>, absences: &[Abse
 }
 
 struct Span {
-    /// Distinguishes it within its trace.
+    /// Identifies the span within its trace.
     part: String,
     name: String,
     from_ms: u64,
     to_ms: u64,
     attributes: Vec<Value>,
-    /// Why it has failed, if it has.
+    /// The failure reason, if any.
     error: Option<String>,
 }
 
@@ -134,7 +134,7 @@ impl Span {
             ("", _) => format!("fence {node}"),
             (resource, operation) => format!("{operation} {resource}"),
         };
-        // When a fence begins is not recorded; it is requested first of all.
+        // A fence's start time is not recorded, but fencing is requested first.
         let begun_ms = action.ran_ms.map(|ran_ms| action.at_ms.saturating_sub(ran_ms));
         let mut attributes = vec![text("systole.node", node), text("systole.operation", operation)];
         if !resource.is_empty() {
@@ -179,10 +179,9 @@ impl Span {
     }
 }
 
-/// Follows from what all nodes know about a transition, so that a trace that two of them have sent is one
-/// for the collector. The time is part of it because ids of transitions may repeat one day, but only the
-/// hour: the nodes' clocks differ. So there may be two traces of a transition that begins as an hour does,
-/// which only looks odd.
+/// Derived from data that all nodes share, so the collector merges a trace sent by two nodes. It includes the
+/// time because transition ids may eventually repeat, but only the hour, because node clocks differ. A
+/// transition at the turn of an hour may thus yield two traces, which is harmless.
 fn trace_id(cluster: &str, transition: &Transition) -> String {
     id(&format!("{cluster}\n{}\n{}", transition.id, transition.at_ms / HOUR_MS), 16)
 }
@@ -245,7 +244,7 @@ mod tests {
         }
     }
 
-    /// The spans of a request by their names.
+    /// Finds a span in a request by name.
     fn span<'a>(request: &'a Value, name: &str) -> &'a Value {
         let spans = request["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
         spans.iter().find(|span| span["name"] == name).unwrap()
@@ -256,7 +255,7 @@ mod tests {
         &all.iter().find(|known| known["key"] == key).unwrap()["value"]
     }
 
-    /// When it begins and ends, in milliseconds.
+    /// A span's start and end, in milliseconds.
     fn times(span: &Value) -> [u64; 2] {
         let ms = |key: &str| span[key].as_str().unwrap().parse::<u64>().unwrap() / 1_000_000;
         [ms("startTimeUnixNano"), ms("endTimeUnixNano")]
@@ -275,7 +274,7 @@ mod tests {
             let node = node.to_owned();
             Absence { node, since_ms, given_up: Some(given_up), ..Absence::default() }
         };
-        // The first one was known to the transition before.
+        // The first outage was already known to the previous transition.
         let absences = [absence("n4", 100, 900), absence("n3", 8200, 8900)];
         let request = request(&info("n1"), &failover, Some(&stopped), &absences);
 

@@ -1,4 +1,4 @@
-//! Places boxes in rows, so that most lines lead down.
+//! Layered graph layout: places boxes in rows so that most edges point down.
 
 use std::fmt;
 
@@ -8,23 +8,23 @@ pub(super) const HEIGHT: i32 = 46;
 /// The space between boxes.
 const BESIDE: i32 = 16;
 const BELOW: i32 = 54;
-/// The space around the picture.
+/// The margin around the diagram.
 const MARGIN: i32 = 6;
-/// The most boxes side by side, so that a telephone shows them.
+/// Maximum boxes per row, to fit a phone screen.
 const ABREAST_MAX: usize = 6;
 
-/// What a line means.
+/// The kind of edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// The lower one starts after the upper one.
+    /// The lower resource starts after the upper one.
     After,
-    /// The lower one runs where the upper one does.
+    /// The lower resource is colocated with the upper one.
     With,
-    /// The lower one runs elsewhere.
+    /// The lower resource avoids the upper one's node.
     Apart,
 }
 
-/// The name of the style.
+/// The CSS class name.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -76,12 +76,12 @@ pub(super) fn place(count: usize, edges: &[(usize, usize, Kind)]) -> Picture {
     Picture { width: width.max(0), height: height.max(0), boxes, lines }
 }
 
-/// The boxes of each row. Those below depend on those above, unless they depend on each other.
+/// Assigns boxes to rows. Lower rows depend on upper ones, except in cycles.
 fn rows(count: usize, edges: &[(usize, usize, Kind)]) -> Vec<Vec<usize>> {
     let mut depth = vec![0; count];
     for _ in 0..count {
         for (from, to, _) in edges.iter().filter(|(_, _, kind)| *kind != Kind::Apart) {
-            // In a circle, there is no end to it.
+            // Cap the depth so that cycles terminate.
             depth[*to] = depth[*to].max((depth[*from] + 1).min(count));
         }
     }
@@ -92,7 +92,7 @@ fn rows(count: usize, edges: &[(usize, usize, Kind)]) -> Vec<Vec<usize>> {
     let mut place = vec![0; count];
     for level in levels {
         let mut row: Vec<usize> = (0..count).filter(|member| depth[*member] == level).collect();
-        // Below those that they depend on.
+        // Place boxes below their dependencies.
         row.sort_by_key(|member| {
             let above =
                 edges.iter().filter(|(_, to, _)| to == member).map(|(from, ..)| place[*from]);
@@ -108,7 +108,7 @@ fn rows(count: usize, edges: &[(usize, usize, Kind)]) -> Vec<Vec<usize>> {
 }
 
 fn line(from: Box, to: Box, kind: Kind) -> Line {
-    // Lines with different meanings are beside each other.
+    // Offset edges of different kinds so that they do not overlap.
     let shift = match kind {
         Kind::After => -14,
         Kind::With => 14,
@@ -120,7 +120,7 @@ fn line(from: Box, to: Box, kind: Kind) -> Line {
         let (y1, y2) = (from.y + HEIGHT, to.y - 2);
         format!("M{x1} {y1}C{x1} {} {x2} {} {x2} {y2}", y1 + BELOW / 2, y2 - BELOW / 2)
     } else {
-        // Back up, or to the side: below both.
+        // Route upward and sideways edges below both boxes.
         let (y1, y2) = (from.y + HEIGHT, to.y + HEIGHT + 2);
         let low = y1.max(y2) + BELOW / 2;
         format!("M{x1} {y1}C{x1} {low} {x2} {low} {x2} {y2}")
