@@ -147,11 +147,12 @@ struct Config {
 enum State {
     /// There is no container of this name.
     Absent,
-    /// `pid` is its first process, as far as the runtime says so.
+    /// `pid` is the container's init process, if the runtime reports it.
     Running { pid: Option<i32> },
-    /// It exists but is not running; `status` is the runtime's word for it.
+    /// The container exists but is not running; `status` is the runtime's state name.
     Ended { status: String, exit_code: i64 },
-    /// Podman does not call it running, but it may have processes: it is paused or stopping, say.
+    /// Podman does not report the container as running, but it may have processes, e.g. while paused or
+    /// stopping.
     Unsettled { status: String },
 }
 
@@ -171,8 +172,8 @@ impl State {
     }
 }
 
-/// Whether an error message of Docker or Podman says that this container does not exist. Others, such
-/// as "no such file or directory" for the engine's socket, say nothing about the container.
+/// Whether a Docker or Podman error means that this container does not exist. Other errors, such as "no such
+/// file or directory" for the engine's socket, are inconclusive.
 fn says_absent(message: &str, name: &str) -> bool {
     const WORDINGS: [&str; 3] =
         ["no such container", "no such object", "no container with name or id"];
@@ -182,13 +183,13 @@ fn says_absent(message: &str, name: &str) -> bool {
         && message.split(|c| !is_in_name(c)).any(|word| word.eq_ignore_ascii_case(name))
 }
 
-/// How long a killed container may take to end.
+/// Timeout for a killed container to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A way to reach the runtime.
+/// An interface to the container runtime.
 trait Runtime {
     fn state(&self, name: &str) -> Result<State, Failure>;
-    /// Asks the container to end, and kills it after `patience`.
+    /// Stops the container, killing it after the grace period `patience`.
     fn stop(&self, name: &str, patience: Duration) -> Result<(), Failure>;
     fn kill(&self, name: &str) -> Result<(), Failure>;
     fn remove(&self, name: &str) -> Result<(), Failure>;
@@ -300,7 +301,7 @@ impl Config {
     fn runtime(&self) -> Result<Box<dyn Runtime>, Failure> {
         match &self.socket {
             Some(path) if !std::path::Path::new(path).exists() => {
-                // Containers can outlive their engine, so only a host without one has none.
+                // Containers can outlive their engine, so they can only be ruled out if none is installed.
                 let installed = self.command().is_ok();
                 let code = if installed { ExitCode::Generic } else { ExitCode::NotInstalled };
                 let reason = format!("Socket {path} does not exist; start the container engine");
@@ -358,14 +359,14 @@ fn unsettled(config: &Config, status: &str) -> Failure {
 
 fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
     let runtime = match config.runtime() {
-        // Without the runtime there can be no container. A missing socket proves nothing: its
-        // server may be down while containers are running.
+        // Without the runtime there can be no container. A missing socket is inconclusive: its server may be
+        // down while containers are running.
         Err(failure) if failure.code == ExitCode::NotInstalled && config.socket.is_none() => {
             return Ok(());
         }
         other => other?,
     };
-    // A request also fails if the container has just ended by itself. Its state decides.
+    // A request also fails if the container has just exited, so rely on its state.
     let attempt = |result: Result<(), Failure>| {
         if let Err(failure) = result {
             eprintln!("{}", failure.reason.unwrap_or_default());

@@ -54,7 +54,7 @@ pub(crate) fn boot_id() -> String {
 pub(crate) struct Family {
     leader: i32,
     started: u64,
-    /// Members that were seen before. One in another session stays a member when its parent ends.
+    /// Members seen earlier. One in another session stays a member when its parent exits.
     known: BTreeSet<(i32, u64)>,
 }
 
@@ -77,9 +77,9 @@ impl Family {
         (leader.is_alive && leader.started == self.started).then_some(leader.pid)
     }
 
-    /// The members among `all` that have not ended.
+    /// The members among `all` that are still running.
     pub(crate) fn living(&mut self, all: &[Process]) -> Vec<i32> {
-        // The kernel reuses the leader's id only after the last member of its session has ended.
+        // The kernel reuses the leader's pid only after the last member of its session has exited.
         let is_reused = all.iter().any(|p| p.pid == self.leader && p.started != self.started);
         let is_member = |p: &&Process| {
             let in_session = !is_reused && p.session == self.leader && p.started >= self.started;

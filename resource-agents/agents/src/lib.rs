@@ -42,7 +42,7 @@ pub const PROVIDER: &str = "systole";
 /// One agent.
 struct Agent {
     metadata: &'static Metadata,
-    /// Carries out one action that its metadata lists.
+    /// Executes an action listed in the metadata.
     act: fn(&Context, &str) -> Result<(), Failure>,
 }
 
@@ -65,8 +65,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     AGENTS.iter().map(|agent| agent.metadata.name)
 }
 
-/// The agent to run if the executable was started as `path`. Only a path in the provider's folder
-/// names one: another program called `dummy` does not.
+/// The agent to run if the executable was started as `path`. Only paths in the provider's directory count, so
+/// an unrelated program called `dummy` does not match.
 pub fn name_from_path(path: &Path) -> Option<&'static str> {
     let name = path.file_name()?.to_str()?;
     let folder = path.parent()?.file_name()?;
@@ -116,7 +116,7 @@ fn run_with(name: &str, args: &[String], environment: BTreeMap<String, String>) 
     }
 }
 
-/// Prints `text`. It is not an error if the reader has gone away.
+/// Prints `text`, ignoring a closed pipe.
 fn print(text: &str) {
     use std::io::Write;
     let _ = std::io::stdout().write_all(text.as_bytes());

@@ -109,7 +109,7 @@ impl Metadata {
         self.parameters.iter().find(|parameter| parameter.name == name)
     }
 
-    /// Whether the agent knows the action.
+    /// Whether the agent supports the action.
     pub(crate) fn supports(&self, action: &str) -> bool {
         self.actions.iter().any(|known| known.name == action)
     }

@@ -1,5 +1,5 @@
-//! The OCF Resource Agent API 1.1, as far as all agents need it: exit codes, reasons of failures,
-//! parameters and meta-attributes.
+//! The parts of the OCF Resource Agent API 1.1 shared by all agents: exit codes, exit reasons, parameters and
+//! meta-attributes.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -65,10 +65,9 @@ impl Failure {
     }
 }
 
-/// Names the process that the resource cannot run without: the cluster's daemon watches it, and has
-/// the next monitor run as soon as it ends.
+/// Reports the resource's main process. The daemon watches it and triggers a monitor as soon as it exits.
 pub(crate) fn name_process(pid: i32) {
-    // It is not an error if nobody reads it.
+    // Ignore a closed pipe.
     let _ = writeln!(std::io::stdout(), "pid={pid}");
 }
 
@@ -108,8 +107,7 @@ impl Context {
         })
     }
 
-    /// A parsed parameter. An invalid value is a configuration error; `kind` says in its message
-    /// what is expected.
+    /// A parsed parameter. An invalid value is a configuration error whose message names the expected `kind`.
     pub(crate) fn parsed<T: FromStr>(&self, name: &str, kind: &str) -> Result<Option<T>, Failure> {
         let Some(text) = self.parameter(name) else { return Ok(None) };
         text.trim()
@@ -118,8 +116,7 @@ impl Context {
             .map_err(|_| Failure::new(ExitCode::Configured, format!("{name}={text} is not {kind}")))
     }
 
-    /// The same for `monitor` and `stop`, which accept invalid parameters: the default is used
-    /// then.
+    /// Like `parsed`, but falls back to the default, because `monitor` and `stop` accept invalid parameters.
     pub(crate) fn parsed_or_default<T: FromStr>(&self, name: &str) -> Option<T> {
         let given = self.parameter(name).and_then(|text| text.trim().parse().ok());
         let default = || self.metadata.parameter(name)?.default?.parse().ok();
@@ -155,7 +152,7 @@ impl Context {
         self.variable("OCF_RESKEY_CRM_meta_on_node")
     }
 
-    /// How long this action may take before it is killed.
+    /// The action's timeout.
     pub(crate) fn timeout(&self) -> Duration {
         let text = self.variable("OCF_RESKEY_CRM_meta_timeout");
         let milliseconds = text.and_then(|text| text.parse().ok()).unwrap_or(20_000);
@@ -167,7 +164,7 @@ impl Context {
         self.variable("OCF_CHECK_LEVEL").and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// The folder for state that must not survive a restart of the host.
+    /// The directory for state that must not survive a reboot.
     pub(crate) fn state_folder(&self) -> PathBuf {
         PathBuf::from(self.variable("HA_RSCTMP").unwrap_or("/run/resource-agents"))
     }

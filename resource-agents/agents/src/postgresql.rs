@@ -1,8 +1,8 @@
 //! `postgresql`: a replicated PostgreSQL server in a promotable clone.
 //!
-//! `start` launches a supervisor, which runs until `stop` and has the server as its child. It observes the server
-//! (`server.rs`, `directory.rs`) and the cluster (`cluster.rs`), and does what `database-replication` decides. The other
-//! actions only talk to it (`control.rs`).
+//! `start` launches a supervisor, which runs until `stop` and is the server's parent process. It observes the
+//! server (`server.rs`, `directory.rs`) and the cluster (`cluster.rs`), and executes the decisions of
+//! `database-replication`. The other actions only send it commands (`control.rs`).
 
 mod actions;
 mod cluster;

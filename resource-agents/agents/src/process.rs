@@ -17,7 +17,7 @@ use crate::statefile::StateFile;
 
 /// A program that exits within this time after its start has failed to start.
 const SETTLE: Duration = Duration::from_millis(50);
-/// How long the program may take to end before it is killed.
+/// Grace period before the program is killed.
 const STOP_TIMEOUT_S: u64 = 10;
 
 pub(crate) const METADATA: Metadata = Metadata {
@@ -132,7 +132,7 @@ fn start<'a>(
     if recorded(state)?.is_some_and(|family| family.living_leader().is_some()) {
         return Ok(());
     }
-    // Processes of an earlier run must not be forgotten.
+    // Stop any processes left from an earlier run first.
     stop(context, state)?;
     let mut command = Command::new(program);
     command.args(arguments).current_dir("/");
@@ -150,14 +150,14 @@ fn start<'a>(
     let pid = i32::try_from(child.id()).unwrap_or(0);
     let started = Process::read(pid).map_or(0, |process| process.started);
     if let Err(failure) = state.write(&format!("{pid} {started} {}", family::boot_id())) {
-        // No later stop could find it.
+        // Without the state file, a later stop could not find the process.
         end(context, Family::new(pid, started))?;
         return Err(failure);
     }
     sleep(SETTLE);
     match child.try_wait() {
         Ok(Some(status)) => {
-            // It may have forked into the background.
+            // The program may have forked into the background.
             stop(context, state)?;
             Err(Failure::generic(format!("{program} exited right after its start: {status}")))
         }

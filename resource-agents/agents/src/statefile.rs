@@ -14,8 +14,8 @@ pub(crate) struct StateFile {
 }
 
 impl StateFile {
-    /// The file named by the parameter `state`, or one in the state folder named after the agent
-    /// and the resource.
+    /// The file named by the `state` parameter, or one in the state directory named after the agent and the
+    /// resource.
     pub(crate) fn of(context: &Context, agent: &str) -> Result<Self, Failure> {
         if let Some(path) = context.parameter("state") {
             let path = PathBuf::from(path);
@@ -28,12 +28,12 @@ impl StateFile {
         Ok(Self::named(context, &format!("{agent}-{}", context.instance())))
     }
 
-    /// A file in the state folder.
+    /// A file in the state directory.
     pub(crate) fn named(context: &Context, name: &str) -> Self {
         Self { path: context.state_folder().join(format!("{}.state", name.replace('/', "_"))) }
     }
 
-    /// The same for `monitor` and `stop`: `None` if a start would have refused the parameters.
+    /// Like `of`, for `monitor` and `stop`; `None` if a start would have rejected the parameters.
     pub(crate) fn possible(context: &Context, agent: &str) -> Option<Self> {
         Self::of(context, agent).ok()
     }

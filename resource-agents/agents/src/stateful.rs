@@ -70,7 +70,7 @@ enum Role {
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     let possible = StateFile::possible(context, "stateful");
     if action == "stop" {
-        // Without reading the role: a damaged state file must not prevent the stop.
+        // Do not read the role, because a damaged state file must not prevent the stop.
         publish(None);
         return possible.map_or(Ok(()), |state| state.remove());
     }

@@ -192,7 +192,7 @@ impl Network {
         Ok(Self { netlink, links, addresses })
     }
 
-    /// Where the address is; if an interface is given, only there.
+    /// The interfaces that have the address, limited to the configured one if given.
     fn holders(&self, wanted: &Wanted) -> Vec<(Link, Address)> {
         let held = self.addresses.iter().filter(|address| address.ip == wanted.ip);
         held.filter_map(|address| {
@@ -337,8 +337,8 @@ fn wait_until_usable(config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// Announces the address. A failure is only a warning: the address works, but neighbours that
-/// remember another host notice it later.
+/// Announces the address. A failure is only a warning: the address works, but neighbours with a stale cache
+/// entry notice the move later.
 fn announce(config: &Config, link: &Link) {
     if config.announcements == 0 || !announce::has_neighbours(link) {
         return;
@@ -361,7 +361,7 @@ fn stop(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
     if !holders.is_empty()
         && let Some(reason) = own::reason(context, wanted, &mut network)
     {
-        // The resource cannot have been started with it, so there is nothing to undo.
+        // The resource cannot have been started with this address, so there is nothing to undo.
         eprintln!("the address is left in place: {reason}");
         return Ok(());
     }
@@ -372,7 +372,7 @@ fn stop(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
             Err(error) if matches!(error.errno(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => {}
             Err(error) => return Err(Failure::generic(error)),
         }
-        // This address is gone either way, and a failed stop would have the node fenced.
+        // This address is gone either way, and a failed stop would get the node fenced.
         if let Err(failure) = restore_siblings(&mut network.netlink, &network.addresses, &address) {
             let reason = failure.reason.unwrap_or_default();
             eprintln!("other addresses of {} may have been lost: {reason}", link.name);
@@ -386,8 +386,8 @@ fn stop(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Adds addresses again that the kernel has removed together with the first one of their network,
-/// as it does if `promote_secondaries` is off.
+/// Restores secondary addresses that the kernel removed along with their primary, as it does if
+/// `promote_secondaries` is off.
 fn restore_siblings(
     netlink: &mut Netlink,
     before: &[Address],

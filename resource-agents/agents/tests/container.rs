@@ -56,7 +56,7 @@ impl Place {
         place
     }
 
-    /// Podman with its storage in the test's folder, and its REST socket.
+    /// Sets up Podman with its storage in the test directory, and its REST socket.
     fn set_up_podman(&self) {
         let folder = self.folder.display();
         std::fs::write(self.folder.join("containers.conf"), CONTAINERS_CONF).unwrap();
@@ -71,7 +71,7 @@ impl Place {
         self.serve(&format!("podman system service -t 0 unix://{SOCKET}"));
     }
 
-    /// Docker's daemon, with its storage in the test's folder and separate control groups.
+    /// Starts Docker's daemon, with its storage in the test directory and separate control groups.
     fn start_docker(&self) {
         let folder = self.folder.display();
         let parent = self.folder.file_name().unwrap().to_str().unwrap();
@@ -101,7 +101,7 @@ impl Place {
         output.stdout
     }
 
-    /// Runs the agent; exit code and error output.
+    /// Runs the agent and returns its exit code and stderr.
     fn agent(&self, action: &str, more: &str) -> (i32, String) {
         let output = self.try_sh(&format!(
             "OCF_RESOURCE_INSTANCE=web:0 OCF_RESKEY_image=bb:1 OCF_RESKEY_network=host \
@@ -122,7 +122,7 @@ impl Drop for Place {
     }
 }
 
-/// The containers' empty control groups are all that is left on the machine.
+/// Removes the containers' empty control groups, the only leftovers on the machine.
 fn remove_groups(docker: &OsStr, ids: &str) {
     for controller in std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten() {
         let podman = controller.path().join("libpod_parent");
@@ -163,15 +163,15 @@ fn lives_and_dies(runtime: &'static str) {
         assert_eq!(place.agent("start", more), (0, String::new()));
         assert_eq!(place.agent("start", more).0, 0);
         assert_eq!(place.agent("monitor", more).0, 0);
-        // Instances of a clone have names of their own, without the clone's number.
+        // Each clone instance has its own container name.
         assert!(run("ps --format '{{.Names}}'").contains("web-0"));
         run("kill web-0");
         run("wait web-0");
         let (code, reason) = place.agent("monitor", more);
         assert!(code == 7 && reason.contains("web-0 is exited (exit code 137)"), "{reason}");
-        // The dead one is replaced.
+        // The dead container is replaced.
         assert_eq!(place.agent("start", more).0, 0);
-        // It ignores the polite signal, so it is killed after the second it has.
+        // The container ignores SIGTERM, so it is killed after its one-second grace period.
         assert_eq!(place.agent("stop", more).0, 0);
         assert_eq!(run("ps -aq"), "");
         assert_eq!(place.agent("stop", more).0, 0);
@@ -193,7 +193,7 @@ fn lives_and_dies(runtime: &'static str) {
     run("exec web-0 test -e /kept");
     assert_eq!(place.agent("stop", "").0, 0);
 
-    // A paused container has its processes, although Podman does not call it running.
+    // A paused container still has processes, although Podman does not report it as running.
     assert_eq!(place.agent("start", reuse).0, 0);
     if place.try_sh(&format!("{runtime} pause web-0")).success() {
         assert_ne!(place.agent("monitor", reuse).0, 7);
@@ -209,7 +209,7 @@ fn lives_and_dies(runtime: &'static str) {
 
     let (code, reason) = place.agent("start", "OCF_RESKEY_image=nowhere:1");
     assert!(code == 5 && reason.contains("not on this host"), "{reason}");
-    // On a busy machine, the start may see it before it exits.
+    // On a busy machine, the start may see the container before it exits.
     let (mut code, mut reason) = place.agent("start", "OCF_RESKEY_run_cmd='sh -c true'");
     while code == 0 {
         (code, reason) = place.agent("monitor", "");

@@ -1,5 +1,4 @@
-//! What the address agent does to the neighbours: they learn of a move at once, and an owner that
-//! is still there is found.
+//! Tests that neighbours learn of an address move immediately, and that an existing owner is detected.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -41,7 +40,7 @@ impl Place {
         (code, err)
     }
 
-    /// Whom the client believes to have the address, without asking the network.
+    /// The address's owner according to the client's neighbour cache.
     fn known_owner(&self, ip: &str) -> Option<&'static str> {
         let (_, table, _) = self.sh("client", &format!("ip neigh show {ip} dev eth0"));
         ["one", "two"].into_iter().find(|host| {
@@ -68,8 +67,8 @@ fn neighbours_follow_at_once() {
         }
         assert_eq!(place.sh("client", &format!("ping -c 1 -W 2 {ip}")).0, 0);
     }
-    // The address is on "two"; whoever looks before starting finds it, whoever does not look
-    // gets it all the same.
+    // The address is on "two". A start with conflict detection finds it; one without takes the address
+    // anyway.
     place.hosts.power_on("one").unwrap();
     let look = "OCF_RESKEY_conflict_wait=2000";
     let (code, reason) = place.agent("one", "start", "10.77.0.50", look);
@@ -79,7 +78,7 @@ fn neighbours_follow_at_once() {
     let began = Instant::now();
     assert_eq!(place.agent("one", "start", "10.77.0.50", look).0, 0);
     assert!(began.elapsed() >= Duration::from_secs(2), "it has looked");
-    // The kernel's own check, for those who want it.
+    // The kernel's optional duplicate address detection.
     let (code, reason) = place.agent("one", "start", "fd77::50", "OCF_RESKEY_nodad=false");
     assert!(code == 1 && reason.contains("duplicate"), "{reason}");
     assert_eq!(place.agent("one", "monitor", "fd77::50", "").0, 7);

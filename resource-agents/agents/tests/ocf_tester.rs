@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sched::{CloneFlags, unshare};
 use resource_agents_netlink::{Netlink, NewAddress, VethPeer};
 
-/// A folder with the agents as links, as an installation has them.
+/// A directory with the agents as links, as in an installation.
 struct Installed(PathBuf);
 
 impl Installed {
@@ -66,8 +66,8 @@ fn dummy_and_stateful() {
     }
 }
 
-/// Leaves for a network namespace of the thread's own with `eth0` = 10.77.0.1/24 and
-/// fd77::1/64, whose neighbour `far` is in the same namespace.
+/// Moves the thread to a new network namespace with `eth0` = 10.77.0.1/24 and fd77::1/64, whose peer `far` is
+/// in the same namespace.
 fn own_network() -> Netlink {
     unshare(CloneFlags::CLONE_NEWNET).expect("root");
     let mut netlink = Netlink::open().unwrap();
@@ -125,7 +125,7 @@ fn vip_starts_fast_and_keeps_its_siblings() {
         assert!(output.status.success(), "{}", text(&output));
         assert!(started.elapsed() < Duration::from_secs(30), "start waited for announcements");
         assert!(act(&agent, "start", &second).status.success());
-        // The first is the network's primary address: without care its end takes the second.
+        // The first address is the primary, so removing it naively would also remove the second.
         assert!(act(&agent, "stop", &first).status.success());
         let ip: IpAddr = "10.88.0.2".parse().unwrap();
         let addresses = netlink.addresses().unwrap();

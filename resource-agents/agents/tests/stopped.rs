@@ -152,7 +152,7 @@ fn a_leftover_in_podmans_storage_is_removed_at_start() {
     assert_eq!(sandbox.act("container", "start", &parameters), 0);
 }
 
-/// Writes its process id to the file that it is given, and ignores SIGTERM.
+/// Writes its pid to the given file and ignores SIGTERM.
 const STUBBORN: &str = r#"sh -c 'trap "" TERM; echo $$ >$0; exec sleep 600'"#;
 
 #[test]

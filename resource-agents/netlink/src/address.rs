@@ -42,13 +42,12 @@ pub struct Address {
 pub struct NewAddress {
     /// Interface number.
     pub link: u32,
-    /// The address.
     pub ip: IpAddr,
     /// Length of the network part in bits.
     pub prefix_len: u8,
     /// IPv4 label of at most 15 bytes.
     pub label: Option<String>,
-    /// IPv4 broadcast address; none means none.
+    /// IPv4 broadcast address, if any.
     pub broadcast: Option<Ipv4Addr>,
     /// IPv6: use at once, without duplicate address detection.
     pub nodad: bool,

@@ -17,12 +17,12 @@ fn is_overrun(error: &std::io::Error) -> bool {
 pub struct Changes(Socket);
 
 impl Changes {
-    /// Listens from now on.
+    /// Subscribes to the events.
     pub fn open() -> Result<Self, Error> {
         connect(LINKS_AND_ADDRESSES).map(Self)
     }
 
-    /// Waits for the next change. It may return without one.
+    /// Waits for the next change. May return spuriously.
     pub fn wait(&mut self) -> Result<(), Error> {
         match self.0.recv_from_full() {
             Err(error) if !is_overrun(&error) && error.kind() != ErrorKind::Interrupted => {

@@ -14,11 +14,9 @@ use crate::{Error, Namespace, Netlink};
 /// The kind of device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkKind {
-    /// The loopback device.
     Loopback,
     /// One end of a veth pair.
     Veth,
-    /// A bridge.
     Bridge,
     /// Hardware and everything else; the kernel's name of the kind if it gives one.
     Other(Option<String>),
@@ -43,7 +41,6 @@ pub struct Link {
     pub arp: bool,
     /// For IP over InfiniBand, the hardware broadcast address.
     pub infiniband: Option<Vec<u8>>,
-    /// Sort of device.
     pub kind: LinkKind,
     /// Index of the bridge (or other master) it is a port of.
     pub master: Option<u32>,

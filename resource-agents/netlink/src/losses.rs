@@ -15,23 +15,22 @@ use crate::{Address, Error, Link, Netlink};
 pub struct Losses {
     socket: Socket,
     netlink: Netlink,
-    /// The interfaces that are down, as far as that was reported. The kernel repeats it with every change
-    /// of an interface.
+    /// Interfaces already reported as down. The kernel repeats the state with every interface change.
     down: BTreeSet<u32>,
 }
 
 impl Losses {
-    /// Listens from now on.
+    /// Subscribes to the events.
     pub fn open() -> Result<Self, Error> {
         let (socket, netlink) = (connect(LINKS_AND_ADDRESSES)?, Netlink::open()?);
         Ok(Self { socket, netlink, down: BTreeSet::new() })
     }
 
-    /// Waits for the next loss. It may be over by now, and an address can be reported more than once.
+    /// Waits for the next loss. The address may be back already, and may be reported more than once.
     ///
     /// # Errors
-    /// If events may have been missed, for instance because there were too many. Open another one then,
-    /// and look at all addresses.
+    /// If events may have been missed, e.g. after an overrun. The caller must then reopen the socket and
+    /// check all addresses.
     pub fn wait(&mut self) -> Result<Vec<IpAddr>, Error> {
         loop {
             let (data, _) = self.socket.recv_from_full().map_err(Error::Socket)?;

@@ -13,7 +13,7 @@ use crate::{Error, Netlink};
 /// One unicast route of the main table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
-    /// Network it leads to; none is the default route (of the family of `gateway`).
+    /// Destination network; `None` is the default route (of the family of `gateway`).
     pub destination: Option<IpAddr>,
     /// Length of the network part in bits; 0 for the default route.
     pub prefix_len: u8,
@@ -23,7 +23,7 @@ pub struct Route {
     pub gateway: Option<IpAddr>,
     /// Interface number.
     pub link: Option<u32>,
-    /// Source address chosen for packets that go this way.
+    /// Preferred source address.
     pub preferred_source: Option<IpAddr>,
     /// Lower is preferred.
     pub metric: u32,
@@ -38,7 +38,7 @@ pub struct NewRoute {
     pub gateway: Option<IpAddr>,
     /// Interface number; may be left to the kernel when there is a gateway.
     pub link: Option<u32>,
-    /// Source address for packets that go this way.
+    /// Preferred source address.
     pub preferred_source: Option<IpAddr>,
 }
 

@@ -21,7 +21,7 @@ pub enum Error {
     /// The kernel refused the request.
     #[error("cannot {what}: {source}")]
     Refused {
-        /// The operation, in words.
+        /// A description of the operation.
         what: String,
         /// The kernel's error number.
         source: io::Error,
@@ -29,9 +29,8 @@ pub enum Error {
     /// The kernel's response could not be decoded.
     #[error("cannot {what}: invalid response from the kernel: {detail}")]
     Decode {
-        /// The operation, in words.
+        /// A description of the operation.
         what: String,
-        /// The problem.
         detail: String,
     },
     /// The table changed during every attempt to read it.
@@ -43,7 +42,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The kernel's error number, when it is the kernel that refused.
+    /// The errno, if the kernel rejected the request.
     pub fn errno(&self) -> Option<i32> {
         match self {
             Self::Refused { source, .. } | Self::Socket(source) => source.raw_os_error(),
@@ -52,8 +51,8 @@ impl Error {
     }
 }
 
-/// The number of attempts to read a dump, and the pause between them. A host that starts many
-/// containers changes its interfaces for seconds on end.
+/// Attempt limit and retry delay for an interrupted dump. A host that starts many containers changes its
+/// interfaces continuously for seconds.
 const DUMP_TRIES_MAX: u32 = 1000;
 const DUMP_PAUSE: Duration = Duration::from_millis(5);
 

@@ -1,4 +1,4 @@
-//! The whole layer against the running kernel, in network namespaces of the test's own.
+//! Tests the crate against the running kernel, in private network namespaces.
 
 use std::fs::File;
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ fn veth_bridge_addresses_routes() {
     in_own_namespace(|| {
         let home = File::open("/proc/thread-self/ns/net").unwrap();
         let mut here = Netlink::open().unwrap();
-        // A second namespace; this thread comes back at once, its socket stays there.
+        // Create a second namespace. This thread returns immediately, but its socket stays there.
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         let away = File::open("/proc/thread-self/ns/net").unwrap();
         let mut there = Netlink::open().unwrap();
@@ -116,7 +116,7 @@ fn removed_addresses_and_those_of_an_interface_that_goes_down_are_reported() {
         assert_eq!(next(), [first]);
         netlink.set_up(link, false).unwrap();
         assert_eq!(next(), [second]);
-        // Further changes of an interface that is down are nothing new.
+        // Further changes to an interface that is down are not reported again.
         netlink.rename_link(link, "sw1").unwrap();
         netlink.add_address(&NewAddress::new(link, third, 32)).unwrap();
         netlink.delete_address(link, third, 32).unwrap();

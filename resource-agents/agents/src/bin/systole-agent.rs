@@ -1,5 +1,5 @@
-//! The agents as an executable of their own: started through a link named
-//! `.../systole/NAME ACTION`, or as `systole-agent NAME ACTION`.
+//! The agents as a stand-alone executable, started through a link named `.../systole/NAME ACTION` or as
+//! `systole-agent NAME ACTION`.
 
 fn main() {
     let mut args = std::env::args();

@@ -9,7 +9,7 @@ use crate::ocf::Failure;
 
 /// Longer responses are truncated.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// How long a response may take, in addition to the duration of the request itself.
+/// Response timeout, in addition to the duration of the request itself.
 const ANSWER_WAIT: Duration = Duration::from_secs(20);
 
 /// The runtime's socket.

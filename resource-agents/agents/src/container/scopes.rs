@@ -1,7 +1,7 @@
 //! Orders a container's systemd scopes before the cluster daemon.
 //!
-//! At shutdown systemd stops units in the reverse order, and those without an order all at once. It
-//! would kill the container while the cluster is still stopping what depends on it.
+//! At shutdown systemd stops units in reverse order, and unordered ones all at once. Without this ordering it
+//! would kill the container while the cluster is still stopping its dependents.
 
 use std::path::Path;
 use std::process::Command;

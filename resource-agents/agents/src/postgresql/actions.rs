@@ -1,4 +1,4 @@
-//! The OCF actions, each a short process that directs the supervisor.
+//! The OCF actions, each a short-lived process that controls the supervisor.
 
 use std::io::Read;
 use std::os::unix::process::CommandExt;
@@ -18,10 +18,10 @@ use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
 
 const POLL: Duration = Duration::from_millis(5);
-/// The supervisor answers on a thread that waits for nothing.
+/// Reply timeout. The supervisor replies from a thread that never blocks.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
 
-/// The file with the supervisor's process.
+/// The supervisor's pid file.
 fn state_file(context: &Context) -> StateFile {
     StateFile::named(context, &format!("postgresql-{}", config::id(context)))
 }
@@ -35,7 +35,7 @@ fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
         .map_err(|error| Failure::generic(format!("The supervisor does not answer: {error}")))
 }
 
-/// Gives an order, and returns the status once it has settled or `time` has passed.
+/// Sends a command and returns the status once it has settled or `time` has passed.
 fn settle(context: &Context, order: &Order, time: Duration) -> Result<Status, Failure> {
     let (began, mut status) = (Instant::now(), ask(context, order)?);
     while matches!(status, Status::Starting | Status::Changing) && began.elapsed() < time {
@@ -89,7 +89,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
         .map_err(failed)?;
     let pid = i32::try_from(child.id()).unwrap_or(0);
     let started = Process::read(pid).map_or(0, |process| process.started);
-    // The supervisor does nothing before it has its parameters, so it cannot run unrecorded.
+    // The supervisor does nothing until it has its parameters, so it cannot run before its pid is recorded.
     state_file(context).write(&format!("{pid} {started} {}", family::boot_id()))?;
     let input =
         child.stdin.take().ok_or_else(|| Failure::generic("The supervisor has no input"))?;
@@ -108,7 +108,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     }
 }
 
-/// The data directory, if a server on it belongs to this resource. One that has yet to be adopted does not.
+/// The data directory, if its server belongs to this resource. A server not yet adopted does not.
 fn managed(context: &Context) -> Option<Place> {
     Place::of(context).ok().filter(Marker::is_managed)
 }
@@ -148,7 +148,8 @@ pub(super) fn promote(context: &Context) -> Result<(), Failure> {
 pub(super) fn demote(context: &Context) -> Result<(), Failure> {
     match settle(context, &Order::Demote, context.timeout() / 4 * 3) {
         Ok(Status::Standby) => Ok(()),
-        // No primary may be left. The next monitor reports the stop, unless the cluster stops it anyway.
+        // No primary may remain. The next monitor reports the stop, unless the cluster stops the instance
+        // anyway.
         _ => end(context, Duration::ZERO),
     }
 }
@@ -162,7 +163,7 @@ pub(super) fn stop(context: &Context) -> Result<(), Failure> {
     end(context, context.timeout() / 3 * 2)
 }
 
-/// Returns once nothing of the instance is left. An orderly shutdown may take `grace`.
+/// Stops all of the instance's processes, allowing `grace` for a clean shutdown.
 fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
     let began = Instant::now();
     let family = supervisor(context)?;
@@ -171,7 +172,7 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
         let is_orderly =
             !grace.is_zero() && ask(context, &Order::Stop).is_ok_and(|status| !is_broken(&status));
         let mut list = || Process::all().map(|all| family.living(&all)).map_err(Failure::generic);
-        // The supervisor ends once the server has. Its jobs do not.
+        // The supervisor exits after the server, but its jobs do not.
         let is_running =
             || supervisor(context).ok().flatten().is_some_and(|own| own.living_leader().is_some());
         list()?;
@@ -204,7 +205,7 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
     state_file(context).remove()
 }
 
-/// An orderly shutdown of an instance whose storage hangs would only delay the failover.
+/// Whether to skip a clean shutdown, which would only delay the failover if the storage hangs.
 fn is_broken(status: &Status) -> bool {
     matches!(status, Status::Failed { .. })
 }

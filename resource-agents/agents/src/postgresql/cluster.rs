@@ -14,9 +14,9 @@ use database_replication::{Record, Report, Shared, State, names};
 
 use super::processes::as_root;
 
-/// How often the record and the list of nodes are read without an event, and attributes are sent without a change.
+/// Interval for rereading the record and node list without an event, and for resending unchanged attributes.
 const REFRESH: Duration = Duration::from_secs(5);
-/// How often a report is sent if only its positions have changed.
+/// Minimum interval between reports in which only the positions changed.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 const PROPERTIES: &str = "/cib/configuration/crm_config/cluster_property_set";
@@ -41,7 +41,7 @@ pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
     connect()?.ask(&Request::UpdateAttributes(updates)).map(drop)
 }
 
-/// Replaces the record if its text still is `old`. Returns once that is durable.
+/// Compare-and-swap of the record against the text `old`. Returns once the write is durable.
 pub(super) fn swap(id: &str, old: Option<&str>, new: &Record) -> anyhow::Result<()> {
     let name = names::record(id);
     let mut pair = Doc::new("nvpair");
@@ -150,7 +150,7 @@ impl Cluster {
         Ok(Shared { record: self.record.as_ref().map(|(record, _)| record.clone()), reports })
     }
 
-    /// The next read includes a write that has just ended.
+    /// Invalidates the cache so that the next read includes a just-completed write.
     pub(super) fn forget(&mut self) {
         self.read_at = None;
     }
@@ -184,7 +184,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// An operator's request, which is deleted so that it is only taken once.
+    /// Takes an operator's request, deleting it so that it is processed only once.
     pub(super) fn take_request(&mut self) -> anyhow::Result<Option<database_replication::Request>> {
         let name = names::request(&self.id);
         let found = self.attributes(name.clone(), Some(String::new()))?;
@@ -195,7 +195,7 @@ impl Cluster {
         Ok(text.parse().ok())
     }
 
-    /// Sends what has changed. `is_missing` says that the cluster has no report of this node.
+    /// Publishes changed values. `is_missing` means that the cluster has no report from this node.
     pub(super) fn publish(
         &mut self,
         report: &Report,
@@ -215,7 +215,7 @@ impl Cluster {
             return Ok(());
         }
         let mut updates = vec![update(names::report(&self.id), Some(report.encode()), true)];
-        // The cluster ignores a value that it has already.
+        // The cluster ignores unchanged values.
         updates.push(update(names::score(&self.id), score.map(|score| score.to_string()), false));
         updates.push(update(problem_name(&self.id), report.problem.clone(), false));
         self.ask(&Request::UpdateAttributes(updates))?;
@@ -224,7 +224,7 @@ impl Cluster {
     }
 }
 
-/// A report without the numbers that change all the time.
+/// A report without its constantly changing numbers.
 fn essence(report: &Report) -> Report {
     let mut essence = Report { oldest: 0, needs: 0, ..report.clone() };
     essence.position.iter_mut().for_each(|position| position.offset = 0);
@@ -241,7 +241,7 @@ fn follow_events(is_outdated: &AtomicBool, wake: &impl Fn()) -> Result<(), crm_i
         let Response::Event(event) = client.receive()? else { continue };
         match event.kind {
             EventKind::CibChanged(changes) => {
-                // The last number of a version counts changes of the status.
+                // The last component of a version counts status changes.
                 let version = changes.map(|changes| changes.version).unwrap_or_default();
                 let epoch = version.rsplit_once('.').map_or("", |(epoch, _)| epoch);
                 if epoch.is_empty() || epoch != configuration {

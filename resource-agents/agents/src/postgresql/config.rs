@@ -53,7 +53,7 @@ impl Place {
     }
 }
 
-/// All parameters. It has no `Debug`, because of the password.
+/// All parameters. Does not implement `Debug`, because of the password.
 #[derive(Clone)]
 pub(super) struct Config {
     pub(super) place: Place,
@@ -64,7 +64,7 @@ pub(super) struct Config {
     pub(super) port: u16,
     pub(super) socket_dir: PathBuf,
     pub(super) config_file: Option<PathBuf>,
-    /// As it was given. An error in it is reported, and must not stop a running database.
+    /// Unparsed, because an error in it is only reported and must not stop a running database.
     pub(super) settings: String,
     pub(super) hba: Vec<String>,
     pub(super) keep_diverged: Duration,
@@ -129,7 +129,8 @@ impl Config {
         self.socket_dir.join(format!(".s.PGSQL.{}", self.port))
     }
 
-    /// The user's `postgresql.conf`. Debian keeps that of `/var/lib/postgresql/15/main` in `/etc/postgresql/15/main`.
+    /// The user's `postgresql.conf`. For `/var/lib/postgresql/15/main`, Debian keeps it in
+    /// `/etc/postgresql/15/main`.
     pub(super) fn base_file(&self) -> PathBuf {
         let own = self.place.data.join("postgresql.conf");
         let debian = self.place.data.strip_prefix("/var/lib/postgresql").ok();

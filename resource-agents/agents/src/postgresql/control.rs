@@ -1,6 +1,6 @@
 //! The socket between the agent's actions and the supervisor: one line of JSON each way.
 //!
-//! A supervisor outlives an upgrade of the package, so these messages must stay readable.
+//! A supervisor outlives a package upgrade, so these messages must stay backward compatible.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -15,7 +15,7 @@ use super::config;
 use crate::ocf::Context;
 
 const LINE_MAX: u64 = 1 << 20;
-/// How long the supervisor waits for an action to send its order.
+/// How long the supervisor waits for an action to send its command.
 const ORDER_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub(super) enum Status {
     Starting,
     Standby,
     Primary,
-    /// A promotion or demotion is under way.
+    /// A promotion or demotion is in progress.
     Changing,
     Failed {
         reason: String,
@@ -65,7 +65,7 @@ pub(super) fn ask(path: &Path, order: &Order, time: Duration) -> io::Result<Stat
     receive(&stream)
 }
 
-/// Answers orders for ever. `answer` must not block.
+/// Serves commands forever. `answer` must not block.
 pub(super) fn serve(listener: &UnixListener, answer: impl Fn(Order) -> Status) {
     for stream in listener.incoming().flatten() {
         // The action may have been killed meanwhile.

@@ -1,4 +1,4 @@
-//! The data directory, and what the agent remembers about it.
+//! The data directory and the agent's persistent state about it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -33,7 +33,7 @@ pub(super) fn write_file(path: &Path, content: &str) -> anyhow::Result<()> {
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The system identifier, which begins the control file.
+/// The system identifier, from the start of the control file.
 pub(super) fn system(data: &Path) -> Option<String> {
     let mut bytes = [0; 8];
     File::open(data.join("global/pg_control")).ok()?.read_exact(&mut bytes).ok()?;
@@ -47,26 +47,27 @@ pub(super) fn is_empty(data: &Path) -> bool {
     }
 }
 
-/// The free and the total bytes of the file system that has or would have `path`.
+/// Free and total bytes of the file system that contains or would contain `path`.
 pub(super) fn space(path: &Path) -> Option<(u64, u64)> {
     let found = path.ancestors().find_map(|path| statvfs(path).ok())?;
     let bytes = |blocks| u64::try_from(u128::from(blocks) * u128::from(found.fragment_size())).ok();
     Some((bytes(found.blocks_available())?, bytes(found.blocks())?))
 }
 
-/// The agent's knowledge of the data. It is outside the data directory, so that no copy or rewind changes it.
+/// The agent's state about the data. It is stored outside the data directory, so that a copy or rewind cannot
+/// change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Marker {
     format: u32,
     data: PathBuf,
-    /// The database that the following flags are about.
+    /// The system identifier that the following flags apply to.
     pub(super) system: Option<String>,
-    /// The agent has made the data, and may delete it.
+    /// The agent created the data and may delete it.
     pub(super) is_own: bool,
     /// A job is changing the data.
     pub(super) is_unusable: bool,
-    /// The agent has promoted it, and not started it as a standby since.
+    /// The agent promoted the server and has not started it as a standby since.
     pub(super) is_primary: bool,
     pub(super) is_tainted: bool,
     pub(super) is_rewound: bool,
@@ -100,7 +101,7 @@ impl Marker {
         known.is_some() && known == system(&place.data)
     }
 
-    /// A marker for other data in the same directory.
+    /// A fresh marker for another database in the same directory.
     pub(super) fn about(&self, system: Option<String>) -> Marker {
         let (data, record) = (self.data.clone(), self.record.clone());
         Marker { format: FORMAT, data, system, record, ..Marker::default() }
@@ -130,7 +131,7 @@ impl Control {
         self.number("Bytes per WAL segment")
     }
 
-    /// The later one of the last checkpoint and the minimum recovery point.
+    /// The later of the last checkpoint and the minimum recovery point.
     pub(super) fn reached(&self) -> Position {
         let position = |timeline: &str, offset: &str| Position {
             timeline: u32::try_from(self.number(timeline)).unwrap_or_default(),
@@ -145,11 +146,11 @@ impl Control {
     }
 }
 
-/// The data of a supervisor.
+/// A supervisor's data directory.
 pub(super) struct Directory {
     place: Place,
     pub(super) marker: Marker,
-    /// As it was when the server last was down, with the system identifier at that time.
+    /// The control data and system identifier from when the server was last down.
     control: Option<(String, Control)>,
 }
 
@@ -158,7 +159,7 @@ impl Directory {
         Ok(Directory { marker: Marker::read(place)?, place: place.clone(), control: None })
     }
 
-    /// The server has ended, or a job has.
+    /// Rereads the directory after the server or a job has exited.
     pub(super) fn reopen(&mut self) -> anyhow::Result<()> {
         *self = Directory::open(&self.place)?;
         Ok(())

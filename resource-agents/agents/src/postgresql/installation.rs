@@ -13,7 +13,7 @@ use super::config::Config;
 const VERSION_MIN: u32 = 15;
 const PROGRAMS: [&str; 6] =
     ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump"];
-/// The user and group that ask a program for its version if the caller is root.
+/// The user and group used to query a program's version when running as root.
 const NOBODY: u32 = 65534;
 
 /// One version of PostgreSQL.
@@ -60,7 +60,7 @@ impl Installation {
         Some(found)
     }
 
-    /// A program with an environment of its own, so that its messages are in English.
+    /// A command with a clean environment, so that its messages are in English.
     pub(super) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.directory.join(program));
         self.prepare(&mut command);
@@ -86,7 +86,7 @@ impl Installation {
     }
 }
 
-/// Those of Debian, of the PostgreSQL project's RPM packages, of SUSE, and of other distributions.
+/// The binary directories used by Debian, the PostgreSQL project's RPMs, SUSE and other distributions.
 fn usual_directories() -> Vec<PathBuf> {
     let below = |parent: &str, prefix: &'static str| {
         let entries = fs::read_dir(parent).into_iter().flatten().flatten();
@@ -114,7 +114,7 @@ pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }
 
-/// The line of a program's messages that says best why it has failed, without a time stamp.
+/// The output line that best explains a failure, without its timestamp.
 pub(super) fn reason(messages: &str) -> Option<String> {
     let after = |marks: &[&str], line: &str| {
         marks.iter().find_map(|mark| Some(line.split_once(mark)?.1.trim().to_owned()))

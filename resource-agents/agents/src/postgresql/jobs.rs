@@ -1,7 +1,7 @@
-//! Long work on the data: creating, copying and rewinding it.
+//! Long-running jobs on the data directory: create, copy and rewind.
 //!
-//! The marker says "unusable" while the data is incomplete, so an interruption at any point leads to a new copy. Data
-//! that the agent has not made is moved aside, never deleted.
+//! The marker is set to "unusable" while the data is incomplete, so an interruption at any point leads to a
+//! new copy. Data that the agent did not create is moved aside, never deleted.
 
 use std::fs::{self, DirBuilder};
 use std::io::{BufRead, BufReader};
@@ -25,7 +25,7 @@ use super::sql::Connection;
 use super::wal::Wal;
 
 const CHECKPOINT_TIME: Duration = Duration::from_secs(3600);
-/// How many of a program's last lines are kept for the reason of a failure.
+/// Number of trailing output lines kept to explain a failure.
 const LINES_MAX: usize = 16;
 
 /// Everything that a job needs on its thread.
@@ -36,7 +36,7 @@ pub(super) struct Work {
     pub(super) node: String,
     /// The primary, for a repair.
     pub(super) source: Report,
-    /// The end of the local log when the server last ran.
+    /// The end of the local WAL when the server last ran.
     pub(super) end: Option<Position>,
     /// In percent.
     pub(super) progress: Arc<AtomicU8>,
@@ -72,7 +72,7 @@ impl Work {
         marker.write(place)
     }
 
-    /// Empties the data directory for the database `next`, and returns the marker that says so.
+    /// Empties the data directory for the database `next` and returns the new marker.
     fn clear(&self, next: Option<String>) -> anyhow::Result<Marker> {
         let (place, data) = (&self.config.place, self.data());
         if !of_server(data).is_empty() {
@@ -130,7 +130,7 @@ impl Work {
         if system(self.data()) != source.system {
             bail!("the copy is not of this database: check copy_command");
         }
-        // An existing directory keeps its mode, and the server insists on this one.
+        // An existing directory keeps its mode, and the server requires this one.
         fs::set_permissions(self.data(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         write_file(&self.data().join(STANDBY_SIGNAL), "")?;
         (marker.is_unusable, marker.is_copied) = (false, true);
@@ -184,7 +184,7 @@ impl Work {
         marker.write(place)
     }
 
-    /// The new primary does not archive the segments that the former one had yet to.
+    /// Archives pending segments, which the new primary would not archive for the old one.
     fn archive_pending(&self) -> anyhow::Result<()> {
         let setting = |name: &str| {
             let mut server = self.installation.command("postgres");
@@ -250,7 +250,7 @@ fn time_stamp() -> String {
     jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string()
 }
 
-/// Includes this database's directories in tablespaces, which a copy needs empty.
+/// Also deletes this database's tablespace directories, which must be empty for a copy.
 fn delete_contents(data: &Path) -> std::io::Result<()> {
     let version = fs::read_to_string(data.join("PG_VERSION")).unwrap_or_default();
     let prefix = format!("PG_{}_", version.trim());
@@ -271,7 +271,7 @@ fn delete_contents(data: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Deletes saved WAL after its time.
+/// Deletes saved WAL after its retention period.
 pub(super) fn expire_diverged(config: &Config) {
     for entry in fs::read_dir(config.place.home.join("diverged")).into_iter().flatten().flatten() {
         let age = entry
@@ -280,7 +280,7 @@ pub(super) fn expire_diverged(config: &Config) {
             .ok()
             .and_then(|at| at.elapsed().ok());
         if age.is_some_and(|age| age > config.keep_diverged) {
-            // It is tried again later.
+            // A failure is retried later.
             let _ = fs::remove_dir_all(entry.path());
         }
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::config::Place;
 
-/// A file of this size replaces the previous one.
+/// Size at which the log is rotated.
 const BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone)]

@@ -1,4 +1,4 @@
-//! Asks a running server for its state.
+//! Queries a running server's state.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,10 +13,10 @@ use super::sql::Connection;
 use super::wal::Wal;
 
 pub(super) const QUERY_TIME: Duration = Duration::from_secs(5);
-/// A receiver counts as streaming once it has lasted this long. One that is refused its WAL ends sooner.
+/// A WAL receiver counts as streaming after this long. One whose request is rejected exits sooner.
 const STREAMING_AFTER: Duration = Duration::from_millis(100);
 
-/// The receiver comes first: the positions are only final if it had ended before they were read.
+/// Query the receiver first: the positions are only final if it had exited before they were read.
 const STATE: &str = "
     select (select pid from pg_stat_wal_receiver),
            (select status from pg_stat_wal_receiver),
@@ -27,7 +27,7 @@ const STATE: &str = "
     from pg_is_in_recovery() r, pg_control_checkpoint();
     select application_name, state, flush_lsn from pg_stat_replication where flush_lsn is not null and usename =";
 
-/// What is needed to interpret the answers.
+/// The context needed to interpret the results.
 pub(super) struct Known<'a> {
     pub(super) installation: &'a Installation,
     pub(super) data: &'a Path,
@@ -38,7 +38,7 @@ pub(super) struct Known<'a> {
     pub(super) nodes: &'a [String],
 }
 
-/// The observations that a later one depends on.
+/// State carried between observations.
 #[derive(Default)]
 pub(super) struct Observer {
     receiver: Option<(String, Instant)>,
@@ -110,8 +110,8 @@ impl Observer {
         Ok(Server::Standby { log, is_streaming, is_settled })
     }
 
-    /// The received log may end within a record, which is never applied. And after a start the server does not know how
-    /// much it had received.
+    /// The received WAL may end within a record, which is never applied. After a restart, the server also
+    /// does not know how much it had received.
     fn is_drained(
         &mut self,
         known: &Known<'_>,

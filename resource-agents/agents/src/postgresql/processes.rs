@@ -10,8 +10,8 @@ use anyhow::bail;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
 
-/// The processes of servers on this data directory. Each is in a session of its own and may outlive the postmaster, but
-/// all work in that directory.
+/// The server processes for this data directory. Each has its own session and may outlive the postmaster, but
+/// all use it as their working directory.
 pub(super) fn of_server(data: &Path) -> Vec<i32> {
     let data = fs::canonicalize(data).unwrap_or_else(|_| data.to_owned());
     let deleted = format!("{} (deleted)", data.display());
@@ -30,12 +30,12 @@ pub(super) fn lock_line<T: std::str::FromStr>(data: &Path, line: usize) -> Optio
     fs::read_to_string(data.join("postmaster.pid")).ok()?.lines().nth(line)?.trim().parse().ok()
 }
 
-/// A process that has ended meanwhile needs no signal.
+/// Sends a signal, ignoring a process that has already exited.
 pub(super) fn signal(pid: i32, signal: Signal) {
     let _ = kill(Pid::from_raw(pid), signal);
 }
 
-/// Ends all servers on this data directory: by a fast shutdown within `grace`, otherwise by force.
+/// Stops all servers on this data directory with a fast shutdown, killing them after `grace`.
 pub(super) fn end_server(data: &Path, grace: Duration, timeout: Duration) -> anyhow::Result<()> {
     let (began, mut left) = (Instant::now(), of_server(data));
     let postmaster = lock_line(data, 0).filter(|pid| left.contains(pid));
@@ -56,8 +56,8 @@ pub(super) fn end_server(data: &Path, grace: Duration, timeout: Duration) -> any
     Ok(())
 }
 
-/// Makes this process act as `user`, whose files it must not touch as root. Only [`as_root`] gets back, and programs
-/// that it runs cannot.
+/// Drops privileges to `user`, whose files must not be accessed as root. Only [`as_root`] regains them; child
+/// programs cannot.
 pub(super) fn become_user(user: &User) -> anyhow::Result<()> {
     if geteuid().is_root() {
         initgroups(&CString::new(user.name.as_str())?, user.gid)?;

@@ -18,12 +18,13 @@ use super::settings::main_file;
 
 /// How long a fast shutdown may take before the server is killed.
 const SHUTDOWN_TIME: Duration = Duration::from_secs(60);
-/// How long killed processes may take to end.
+/// Timeout for killed processes to exit.
 const KILL_TIME: Duration = Duration::from_secs(10);
 /// How much of the end of a log is searched for the reason of a failure.
 const TAIL_BYTES: u64 = 4096;
 
-/// Settings that a standby needs at least as high as its primary, with their names in the control file.
+/// Settings that must be at least as high on a standby as on its primary, with their names in the control
+/// file.
 const AT_LEAST: [(&str, &str); 5] = [
     ("max_connections", "max_connections setting"),
     ("max_locks_per_transaction", "max_locks_per_xact setting"),
@@ -35,7 +36,7 @@ const AT_LEAST: [(&str, &str); 5] = [
 /// A running postmaster.
 pub(super) struct Postmaster {
     pub(super) pid: i32,
-    /// As it was started, or last seen.
+    /// The role at startup or at the last observation.
     pub(super) role: Role,
     pub(super) started_ms: u64,
     /// Settings that have the primary's value instead of a lower configured one.
@@ -55,7 +56,7 @@ impl Postmaster {
         let data = &config.place.data;
         // An adopted server may still be running.
         end_server(data, SHUTDOWN_TIME, SHUTDOWN_TIME + KILL_TIME)?;
-        // Its process id may have been reused after a reboot.
+        // Remove the stale pid file, because the pid may have been reused after a reboot.
         let _ = fs::remove_file(data.join("postmaster.pid"));
         let server = || {
             let mut server = installation.command("postgres");
@@ -81,7 +82,7 @@ impl Postmaster {
                 }
             }
         }
-        // These would kill a postmaster that has yet to install its handlers. It unblocks them then.
+        // Block signals that would kill the postmaster before it installs its handlers and unblocks them.
         let deferred = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT]);
         // SAFETY: between fork and exec only pthread_sigmask is called, which is async-signal-safe.
         unsafe { command.pre_exec(move || Ok(deferred.thread_block()?)) };
@@ -120,7 +121,7 @@ impl Postmaster {
         signal(self.pid, Signal::SIGKILL);
     }
 
-    /// Whether it was told to stop. It is killed if that takes too long.
+    /// Whether a shutdown was requested. Kills the server if that takes too long.
     pub(super) fn is_stopping(&self) -> bool {
         if self.stopping_since.is_some_and(|since| since.elapsed() >= SHUTDOWN_TIME) {
             self.kill();

@@ -13,7 +13,7 @@ use super::installation::{Installation, output};
 
 /// The role that standbys, copies and rewinds log in as.
 pub(super) const ROLE: &str = "systole_replication";
-/// Begins the names of the agent's replication slots.
+/// Name prefix of the agent's replication slots.
 pub(super) const SLOT_PREFIX: &str = "systole_node_";
 
 /// The name of a node's replication slot, and of its connection.
@@ -62,7 +62,7 @@ fn put(text: &mut String, name: &str, value: &str) {
     let _ = writeln!(text, "{name} = '{}'", value.replace('\\', "\\\\").replace('\'', "''"));
 }
 
-/// Returns whether the file has changed. These files are made again at every start, so they need no fsync.
+/// Returns whether the file changed. These files are regenerated at every start, so they need no fsync.
 fn update(path: &Path, content: &str) -> anyhow::Result<bool> {
     if fs::read(path).is_ok_and(|old| old == content.as_bytes()) {
         return Ok(false);
@@ -72,7 +72,7 @@ fn update(path: &Path, content: &str) -> anyhow::Result<bool> {
     written.map(|()| true).map_err(|error| anyhow!("cannot write {}: {error}", path.display()))
 }
 
-/// The part of the settings that follows the decisions.
+/// The settings that depend on replication decisions.
 #[derive(Default)]
 pub(super) struct Replication {
     /// The connection string of the upstream, and this node's slot there.
@@ -83,7 +83,7 @@ pub(super) struct Replication {
     pub(super) is_logical: bool,
 }
 
-/// Writes the user's settings if the server accepts them. Otherwise the former ones stay.
+/// Writes the user's settings if the server accepts them; otherwise keeps the previous ones.
 pub(super) fn write_own(config: &Config, installation: &Installation) -> anyhow::Result<()> {
     let mut text = String::new();
     for (name, value) in list::settings(&config.settings).map_err(|error| anyhow!(error))? {
@@ -169,7 +169,7 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         set("hot_standby_feedback", "on");
     }
     set("include_if_exists", &own("settings.conf"));
-    // Those of `list::MANAGED`.
+    // The settings in `list::MANAGED`.
     set("data_directory", &data.to_string_lossy());
     set("hba_file", &own("pg_hba.conf"));
     set("external_pid_file", &own("server.pid"));

@@ -10,7 +10,8 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
 use super::config::Config;
 
-/// The agent's own commits must not wait for standbys, and no setting of a user may end or redirect its queries.
+/// The agent's own commits must not wait for standbys, and user settings must not abort or redirect its
+/// queries.
 const OPTIONS: &str = "-c synchronous_commit=local -c statement_timeout=0 -c idle_session_timeout=0 \
                        -c search_path=pg_catalog -c default_transaction_read_only=off \
                        -c default_transaction_isolation=read\\ committed -c log_statement=none \
@@ -92,7 +93,7 @@ impl Connection {
         self.client.is_closed()
     }
 
-    /// Says goodbye, so that the server does not log a broken connection.
+    /// Closes the connection cleanly, so that the server does not log a broken one.
     pub(super) fn close(self) {
         drop(self.client);
         self.runtime.block_on(tokio::task::yield_now());

@@ -1,4 +1,5 @@
-//! The long-running process of an instance. Its loop observes, steps the member, and carries out the decision.
+//! An instance's long-running supervisor. Its loop observes the state, steps the member and executes the
+//! decision.
 
 mod effects;
 mod setup;
@@ -34,18 +35,19 @@ const BUSY_TIME: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Settings are checked this often, and in each upkeep for some time after a reload.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// A loop that has not come round for this long has hung. It may wait for the shutdown of an adopted server.
+/// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
+/// down.
 const LOOP_TIME: Duration = Duration::from_secs(120);
-/// How long a change by hand is reported.
+/// How long a manual change is reported.
 const NOTICE_TIME: Duration = Duration::from_secs(600);
 /// With less free space a server is not promoted, and drops the slots of absent members.
 const ROOM_MIN: u64 = 64 << 20;
-/// There is a warning if less than a tenth of the disk is free, and less than this.
+/// Warn if free space is below both a tenth of the disk and this size.
 const ROOM_LOW: u64 = 5 << 30;
 
 enum Event {
     Wake,
-    /// With its number.
+    /// A command and its sequence number.
     Order(Order, u64),
     Written(anyhow::Result<()>),
     JobEnded(anyhow::Result<()>),
@@ -56,7 +58,8 @@ enum Event {
 struct Shown {
     status: Status,
     at: Instant,
-    /// The number of the last change of role that was ordered. The status is outdated until the loop has taken it.
+    /// Sequence number of the last requested role change. The status is stale until the loop has processed
+    /// it.
     ordered: u64,
     is_primary: bool,
 }
@@ -85,7 +88,7 @@ struct Supervisor {
     replication: Replication,
     upstream: Option<String>,
     job: Option<(Job, Arc<AtomicU8>)>,
-    /// The end of the log when the server last answered.
+    /// The end of the WAL when the server last responded.
     end: Option<Position>,
     checked: Checked,
     settings_error: Option<String>,
@@ -95,7 +98,7 @@ struct Supervisor {
     reloaded_at: Instant,
     /// The last failure of the driver itself, until a step succeeds.
     error: Option<(String, Instant)>,
-    /// A change by hand that was undone.
+    /// A manual change that was reverted.
     notice: Option<(String, Instant)>,
     last: Report,
     changed_at: Instant,
@@ -110,7 +113,7 @@ fn config_of(context: &Context) -> anyhow::Result<Config> {
     Config::of(context).map_err(|failure| anyhow!(failure.reason.unwrap_or_default()))
 }
 
-/// Runs until it is told to stop. The parameters come on the standard input.
+/// Runs until asked to stop. Reads the parameters from standard input.
 pub(super) fn run() -> anyhow::Result<()> {
     let Order::Configure(environment) = control::receive(std::io::stdin())? else {
         bail!("the supervisor is started by the action 'start'");
@@ -182,7 +185,7 @@ fn answer(
     let is_stuck = shown.at.elapsed() >= LOOP_TIME;
     drop(shown);
     if !matches!(order, Order::Status) {
-        // The queue may be full while the loop waits for something, and this thread must not.
+        // Send from another thread, because the queue may be full and this thread must not block.
         let events = events.clone();
         std::thread::spawn(move || events.send(Event::Order(order, number)).is_ok());
     }
@@ -308,7 +311,7 @@ impl Supervisor {
         self.last = report.clone();
         let has_acted = action.is_some();
         let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
-        // Standbys log in as soon as they hear of a new primary.
+        // Standbys connect as soon as they learn of a new primary.
         self.upkeep(&local, shared.as_ref(), report.state)
             .unwrap_or_else(|error| self.failed(&error));
         let is_published = shared.as_ref().is_some_and(|shared| {
@@ -373,7 +376,7 @@ impl Supervisor {
     }
 
     fn ask_server(&mut self) -> Option<Server> {
-        // The connection stays open, so that it is there when clients have taken all others.
+        // Keep the connection open, in case clients use up all connection slots.
         let sql = self.sql.take().filter(|sql| !sql.is_closed());
         let sql = sql.or_else(|| {
             self.is_ready().then(|| Connection::open(&self.config, QUERY_TIME).ok())?
@@ -417,7 +420,7 @@ impl Supervisor {
             postmaster.map(|server| server.raised.clone()).unwrap_or_default();
         pending_restart.extend(self.checked.pending_restart.iter().cloned());
         let progress = self.job.as_ref().filter(|_| report.state == State::Copying);
-        // Tools take the settings as applied, so the server must have had time to look at them.
+        // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = postmaster.is_none()
             || self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
         report.details = Details {

@@ -1,4 +1,4 @@
-//! Finds out whether this node could run a database, without changing anything.
+//! Checks, without side effects, whether this node could run a database.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! Regular work on a running server: the replication role, the slots, and checks of its settings.
+//! Periodic maintenance of a running server: the replication role, the slots and settings checks.
 
 use std::fmt::Write;
 
@@ -73,7 +73,7 @@ pub(super) struct Checked {
 }
 
 pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checked, Error> {
-    // This session has its own `synchronous_commit`, so the files have to be asked.
+    // This session overrides `synchronous_commit`, so query the file settings.
     let rows = sql.query(
         "select name, 'pending' from pg_settings where pending_restart;
          select 'wal_level', current_setting('wal_level');

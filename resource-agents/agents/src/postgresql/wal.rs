@@ -17,7 +17,7 @@ const SKIPPED: &str = "# Systole has skipped this timeline.\n";
 pub(super) struct Wal {
     directory: PathBuf,
     segment_bytes: u64,
-    /// Numbers and timelines.
+    /// Segment numbers and timelines.
     segments: BTreeSet<(u64, u32)>,
     histories: BTreeSet<u32>,
 }
@@ -76,8 +76,8 @@ impl Wal {
         self.segments.range((number, 0)..=(number, u32::MAX)).rev().map(|(_, timeline)| *timeline)
     }
 
-    /// The position of a server whose log ends at `offset`. The history files alone do not tell: a diverged standby
-    /// fetches that of a timeline which it cannot follow.
+    /// The position of a server whose WAL ends at `offset`. History files alone are not enough, because a
+    /// diverged standby also fetches the history of a timeline it cannot follow.
     pub(super) fn locate(&self, offset: u64, checkpoint_timeline: u32) -> (Position, History) {
         let latest = self.timelines_at(offset.saturating_sub(1)).next();
         let latest = latest.unwrap_or_default().max(checkpoint_timeline);
@@ -89,7 +89,7 @@ impl Wal {
         self.segments.first().map_or(0, |(number, _)| number * self.segment_bytes)
     }
 
-    /// The files with the log between two offsets, and all histories.
+    /// The WAL segments between two offsets, and all history files.
     pub(super) fn files(&self, from: u64, to: u64) -> Vec<PathBuf> {
         let numbers = from / self.segment_bytes..=to / self.segment_bytes;
         let file = |(number, timeline): &(u64, u32)| {

@@ -1,4 +1,4 @@
-//! Detects a server or storage that hangs. Each check has a thread, because it may hang too.
+//! Detects a hung server or storage. Each check has its own thread, because it may hang too.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -14,7 +14,8 @@ use super::processes::signal;
 use super::sql::{Connection, Error};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// A postmaster that still gets to run is overloaded, which a failover would not cure. It has this many timeouts.
+/// Timeout multiplier for a postmaster that is still being scheduled. It is overloaded, which a failover
+/// would not fix.
 const OVERLOAD_FACTOR: u32 = 6;
 /// PostgreSQL's tools ignore files with this prefix.
 const PROBE_FILE: &str = "pgsql_tmp.systole";
@@ -56,7 +57,7 @@ impl Watchdog {
         self.state().postmaster = postmaster;
     }
 
-    /// Why the storage cannot be used, if it cannot.
+    /// The storage fault, if any.
     pub(super) fn fault(&self) -> Option<String> {
         let state = self.state();
         let limit = state.config.response_timeout;
@@ -77,7 +78,8 @@ impl Watchdog {
         }
     }
 
-    /// Only a new connection needs the postmaster. A refusal, as for too many clients, is an answer too.
+    /// Only a new connection exercises the postmaster. A rejection, e.g. for too many clients, also counts as
+    /// a response.
     fn check_server(&self, journal: &Journal) {
         let (mut watched, mut timeouts) = (0, 0);
         loop {

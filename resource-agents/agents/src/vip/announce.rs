@@ -1,4 +1,4 @@
-//! Announcements, and the search for another owner, on a packet socket.
+//! Address announcements and conflict detection on a packet socket.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -37,7 +37,7 @@ impl Announcement {
     /// after the agent has exited.
     pub(super) fn start(self) -> io::Result<()> {
         let socket = PacketSocket::open(&self.link)?;
-        // The link may be back in time for the others.
+        // The link may come back in time for the later announcements.
         let first = socket.announce(&self.link, self.ip);
         if self.pauses().is_empty() {
             return first;
@@ -169,7 +169,7 @@ impl PacketSocket {
     fn announce(&self, link: &Link, ip: IpAddr) -> io::Result<()> {
         match (ip, &link.infiniband) {
             (IpAddr::V4(ip), None) => {
-                // Some neighbours only listen to one of the two forms.
+                // Some neighbours accept only one of the two forms.
                 let mac = ethernet_address(link)?;
                 self.send(&frame::arp(Arp::AnnounceRequest, mac, ip))?;
                 self.send(&frame::arp(Arp::AnnounceReply, mac, ip))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::place::{self, Wanted};
 use crate::ocf::{Context, ExitCode, Failure};
 
-/// Bounds of the parameters that make the agent wait.
+/// Upper bounds for the agent's delay parameters.
 const CONFLICT_WAIT_MS_MAX: u64 = 2000;
 const ANNOUNCEMENTS_MAX: u32 = 100;
 
@@ -28,11 +28,11 @@ pub(super) struct Config {
     pub(super) tickle: bool,
 }
 
-/// The host whose answers show that a node's network works.
+/// The host to ping to verify a node's network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gateway {
     Unchecked,
-    /// That of the interface's default route.
+    /// The gateway of the interface's default route.
     Default,
     Given(IpAddr),
 }

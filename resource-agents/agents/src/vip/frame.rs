@@ -17,15 +17,15 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// The kinds of ARP frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arp {
-    /// "Who has this address?", asked without claiming one.
+    /// An ARP probe, without a sender address.
     Probe,
-    /// "I have this address", as a request for it.
+    /// A gratuitous ARP request.
     AnnounceRequest,
-    /// "I have this address", as an unsolicited reply.
+    /// A gratuitous ARP reply.
     AnnounceReply,
 }
 
-/// An ARP frame about `ip`, sent by `mac` to everybody.
+/// A broadcast ARP frame from `mac` about `ip`.
 pub(super) fn arp(what: Arp, mac: Mac, ip: Ipv4Addr) -> Vec<u8> {
     let (operation, sender_ip, target_mac): (u16, _, Mac) = match what {
         Arp::Probe => (1, Ipv4Addr::UNSPECIFIED, [0; 6]),

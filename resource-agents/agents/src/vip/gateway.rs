@@ -22,8 +22,8 @@ pub(super) struct Target {
 pub(super) struct Ping {
     socket: Option<Socket>,
     sequence: u16,
-    /// The number of rounds in a row without a reply. Rounds are counted instead of time, so that a
-    /// host that was paused does not blame its network.
+    /// Consecutive rounds without a reply. Counting rounds instead of time avoids false alarms after the host
+    /// was paused.
     pub(super) missed: u32,
 }
 
@@ -37,7 +37,8 @@ impl Ping {
             _ => self.missed = self.missed.saturating_add(1),
         }
         self.sequence = self.sequence.wrapping_add(1);
-        // While nothing comes back, the route and the source address may have changed.
+        // While there are no replies, reopen the socket periodically, since the route or source address may
+        // have changed.
         let socket = match self.socket.take() {
             Some(socket) if self.missed % 10 != 9 => socket,
             _ => open(target)?,

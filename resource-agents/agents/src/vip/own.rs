@@ -1,8 +1,8 @@
-//! Tells a node's own addresses from virtual ones. Removing one would cut the node off.
+//! Distinguishes a node's own addresses from virtual ones. Removing its own would disconnect the node.
 //!
-//! An address is a node's own if `corosync.conf` has it, or if it is on this host in a way that the
-//! agent cannot have caused. The second test is skipped for addresses with a [`Record`]: a virtual
-//! address looks like a node's own once that is gone.
+//! An address is a node's own if it is in `corosync.conf`, or is configured on this host in a way that the
+//! agent cannot have caused. The second test is skipped for addresses with a [`Record`], because a virtual
+//! address looks like the node's own once the real one is gone.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,11 +18,11 @@ use super::{METADATA, Network};
 use crate::ocf::Context;
 
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
-/// How long the names in `corosync.conf` may take to resolve, in all.
+/// Total timeout for resolving the names in `corosync.conf`.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 const REMEDY: &str = "a virtual address has to be an unused one";
 
-/// A file that says that the cluster manages this address on this host.
+/// A marker file showing that the cluster manages this address on this host.
 pub(super) struct Record(PathBuf);
 
 impl Record {
@@ -34,7 +34,7 @@ impl Record {
         self.0.exists()
     }
 
-    /// The address works without it, so a failure is only a warning.
+    /// The address works without the record, so a failure is only a warning.
     pub(super) fn create(&self) {
         if self.exists() {
             return;
@@ -68,9 +68,9 @@ pub fn node_address(ip: IpAddr, nic: Option<&str>) -> Option<String> {
         .or_else(|| on_this_host(&default_context(), &wanted, &mut Network::read().ok()?))
 }
 
-/// The same for an action of the agent.
+/// Like [`node_address`], for an agent action.
 pub(super) fn reason(context: &Context, wanted: &Wanted, network: &mut Network) -> Option<String> {
-    // A failover must not wait for a name server. The node that has the address refuses it in its probe.
+    // A failover must not wait for DNS. The node that owns the address rejects it in its probe.
     let is_here = network.addresses.iter().any(|address| address.ip == wanted.ip);
     let resolve = is_here && !Record::of(context, wanted.ip).exists();
     in_corosync_conf(wanted.ip, resolve).or_else(|| on_this_host(context, wanted, network))
@@ -84,7 +84,7 @@ pub(super) fn in_corosync_conf(ip: IpAddr, resolve: bool) -> Option<String> {
     ring_address(&config, ip, |name| if resolve { cached(name, deadline) } else { Vec::new() })
 }
 
-/// Remembers answers for a minute: a check of many resources must not wait for each.
+/// Caches DNS results for a minute, so that checking many resources does not wait for each.
 fn cached(name: &str, deadline: Instant) -> Vec<IpAddr> {
     static CACHE: Mutex<BTreeMap<String, (Instant, Vec<IpAddr>)>> = Mutex::new(BTreeMap::new());
     let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,8 +143,8 @@ fn on_this_host(context: &Context, wanted: &Wanted, network: &mut Network) -> Op
     ))
 }
 
-/// What shows that `address` was not added as a virtual one. `others` are the interface's other
-/// addresses that are not known to be virtual.
+/// Evidence that `address` was not added as a virtual one. `others` are the interface's other addresses that
+/// are not known to be virtual.
 fn evidence(
     wanted: &Wanted,
     address: &Address,
@@ -171,7 +171,7 @@ fn evidence(
         let is_only = others.next().is_none() && link.kind != LinkKind::Loopback;
         return is_only.then_some("its only one");
     }
-    // Without one, it needs another address or a route that leads to the network.
+    // Without an interface, the agent needs another address or a route to the network.
     let by_address = others.any(|other| same_network(other.ip, ip, other.prefix_len));
     let leads_there = |route: &Route| {
         let is_own = route.prefix_len == address.prefix_len

@@ -49,9 +49,9 @@ pub(super) fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
     differing >= u32::from(prefix_len)
 }
 
-/// Finds the place: the wished interface, else the one whose own network contains the address
-/// (the narrowest such network wins), else the one the narrowest direct route leads through. A
-/// default route or one through a gateway does not help: the address would not be reachable there.
+/// Chooses the interface: the configured one, else the one whose network contains the address (longest prefix
+/// wins), else the one with the most specific direct route. Default and gateway routes do not count, because
+/// the address would be unreachable there.
 pub(super) fn find(
     wanted: &Wanted,
     links: &[Link],

@@ -85,7 +85,7 @@ pub(super) fn send(ip: IpAddr, connections: &[Connection]) -> io::Result<()> {
     let mut result = Ok(());
     for (port, client) in connections.iter().filter(|(_, to)| to.is_ipv4() == ip.is_ipv4()) {
         let to = SocketAddr::new(client.ip(), 0).into();
-        // One unreachable client does not keep the others waiting.
+        // One unreachable client must not block the others.
         result = result.and(socket.send_to(&segment(ip, *port, *client), &to).map(drop));
     }
     result

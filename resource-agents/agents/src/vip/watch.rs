@@ -1,8 +1,8 @@
 //! The part of `vip` that runs in the daemon, on every node.
 //!
-//! An agent only runs where its resource is, and only now and then. The cluster also has to know at
-//! once which other nodes could serve an address. This thread does the I/O for that: it reads the
-//! interfaces, pings gateways, and sends announcements and tickle ACKs. `machine.rs` decides.
+//! An agent only runs periodically, and only where its resource is. The cluster also needs to know
+//! immediately which other nodes could serve an address. This thread does the I/O for that: it reads the
+//! interfaces, pings gateways, and sends announcements and tickle ACKs. The policy is in `machine.rs`.
 
 mod damper;
 mod machine;
@@ -25,14 +25,14 @@ use machine::{Action, Snapshot, Watched};
 
 pub use damper::Fault;
 
-/// The shortest time between two rounds, however many events there are.
+/// Minimum interval between rounds, regardless of the event rate.
 const ROUND_MIN: Duration = Duration::from_millis(20);
 const PING_EVERY: Duration = Duration::from_millis(200);
 const CONNECTIONS_EVERY: Duration = Duration::from_secs(1);
-/// How often the interfaces are read without an event. Routes cause none, as there can be millions.
+/// Polling interval for the interfaces. Route changes are not subscribed to, because there can be millions.
 const READ_EVERY: Duration = Duration::from_secs(5);
 
-/// What this node has found, by resource.
+/// This node's findings, by resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Why clients could not reach the address if it were here.
@@ -42,7 +42,7 @@ pub struct Findings {
     pub connections: BTreeMap<String, String>,
 }
 
-/// What the daemon has told the thread.
+/// Pending requests from the daemon.
 #[derive(Default)]
 struct Inbox {
     configs: BTreeMap<String, Config>,
@@ -65,11 +65,11 @@ fn lock(inbox: &Mutex<Inbox>) -> MutexGuard<'_, Inbox> {
 }
 
 impl Watcher {
-    /// Also returns the work of the thread, which never ends. It calls `report` after the first
-    /// configuration, and whenever the findings change.
+    /// Returns the handle and the thread's main function, which never returns. It calls `report` after the
+    /// first configuration and whenever the findings change.
     ///
     /// # Errors
-    /// If the kernel's events cannot be received.
+    /// If kernel events cannot be received.
     pub fn new(
         report: impl Fn(Findings) + Send,
         warn: fn(&str),
@@ -92,7 +92,7 @@ impl Watcher {
         Ok((watcher, move || worker.run(&woken, report)))
     }
 
-    /// Returns whether the thread is still there.
+    /// Updates the inbox and returns whether the thread is still running.
     fn tell(&self, change: impl FnOnce(&mut Inbox)) -> bool {
         change(&mut lock(&self.inbox));
         self.wake.try_send(()) != Err(TrySendError::Disconnected(()))
@@ -116,13 +116,13 @@ impl Watcher {
         });
     }
 
-    /// Announces the addresses that are here: neighbours may have heard them from another node.
+    /// Announces the local addresses, since neighbours may have learned them from another node.
     pub fn members_changed(&self) {
         self.tell(|inbox| inbox.members_changed = true);
     }
 
-    /// Takes what `of_other_node` returns for a resource: its [`Findings::connections`] there. If that
-    /// is nothing, the last list is kept, because it is needed after its node has gone.
+    /// Stores each resource's [`Findings::connections`] from another node, as returned by `of_other_node`.
+    /// For `None` the last list is kept, because it is needed after that node is gone.
     pub fn learn_connections<'a>(&self, of_other_node: impl Fn(&str) -> Option<&'a str>) {
         for (id, known) in &mut lock(&self.inbox).connections {
             if let Some(list) = of_other_node(id).filter(|list| list != known) {
@@ -132,7 +132,7 @@ impl Watcher {
     }
 }
 
-/// The time of something that is done regularly.
+/// The deadline of a periodic task.
 #[derive(Default)]
 struct Due(Duration);
 
@@ -150,7 +150,7 @@ struct Worker {
     inbox: Arc<Mutex<Inbox>>,
     warn: fn(&str),
     last_warning: String,
-    /// Times are counted from here.
+    /// The time origin.
     began: Instant,
     /// `None` until the first configuration.
     watched: Option<BTreeMap<String, Watched>>,

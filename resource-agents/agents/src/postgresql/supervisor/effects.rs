@@ -1,4 +1,4 @@
-//! Carries out the member's actions.
+//! Executes the member's actions.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -57,7 +57,7 @@ impl Supervisor {
             }
             Action::Promote(timeline) => {
                 self.journal.note(&format!("promoting the server onto timeline {timeline}"));
-                // The member fails the promotion when the server ends.
+                // The member fails the promotion when the server exits.
                 self.promote(timeline)
                     .inspect_err(|_| self.postmaster.iter().for_each(Postmaster::kill))?;
             }
@@ -129,7 +129,7 @@ impl Supervisor {
         });
     }
 
-    /// Takes over the parameter `settings`.
+    /// Applies the `settings` parameter.
     pub(super) fn apply_settings(&mut self) {
         let written = settings::write_own(&self.config, &self.installation);
         self.settings_error = written.err().map(|error| format!("{error:#}"));
@@ -137,7 +137,7 @@ impl Supervisor {
         self.reloaded_at = Instant::now();
     }
 
-    /// Has the server reload if a file has changed, or if `must_reload`.
+    /// Reloads the server if a file changed or `must_reload` is set.
     pub(super) fn write_settings(&mut self, must_reload: bool) -> anyhow::Result<()> {
         if settings::write(&self.config, self.installation.version, &self.replication)?
             || must_reload

@@ -13,16 +13,17 @@ use crate::postgresql::config::Config;
 use crate::postgresql::journal::Journal;
 use crate::postgresql::{control, processes};
 
-/// Begins the line that the agent keeps in `~/.postgresqlrc`.
+/// Prefix of the line that the agent maintains in `~/.postgresqlrc`.
 const RC_COMMENT: &str =
     "# Written by Systole, so that psql finds its database. Remove this line to keep changes.\n";
 
-/// Does what needs root, and becomes the server's user. Returns the control socket, which only root can use.
+/// Performs the privileged setup and switches to the server's user. Returns the control socket, which only
+/// root can use.
 pub(super) fn prepare(context: &Context, config: &Config) -> anyhow::Result<UnixListener> {
     let (place, socket) = (&config.place, control::path(context));
-    // Programs that it runs inherit this.
+    // Child programs inherit the umask.
     umask(Mode::from_bits_truncate(0o077));
-    // The name of a process that was started as /proc/self/exe says nothing.
+    // A process started as /proc/self/exe would otherwise have a meaningless name.
     nix::sys::prctl::set_name(c"systole")?;
     let _ = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)
@@ -30,7 +31,7 @@ pub(super) fn prepare(context: &Context, config: &Config) -> anyhow::Result<Unix
     for (directory, mode) in [(&config.socket_dir, 0o2775), (&place.user.dir, 0o700)] {
         create_for_user(config, directory, mode)?;
     }
-    // Root must not follow links in directories of the user.
+    // Root must not follow symlinks in the user's directories.
     if !place.data.starts_with(&place.user.dir) {
         create_for_user(config, &place.data, 0o700)?;
     }

@@ -1,4 +1,4 @@
-//! Turns observations of a link into a verdict that does not change with every glitch. Pure.
+//! Debounces link observations into a stable fault state. Pure.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ const RELAPSE: Duration = Duration::from_secs(10);
 /// Why clients could not reach an address on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// If it is, the address should leave. Otherwise the fault is new or just over: the address may
-    /// stay, but should not come.
+    /// If confirmed, the address should move away. Otherwise the fault is new or just ended: the address may
+    /// stay but should not move here.
     pub is_confirmed: bool,
     /// For example "eth0 has no carrier".
     pub reason: String,
@@ -27,7 +27,7 @@ struct Episode {
     is_failing: bool,
     /// When `is_failing` last changed.
     since: Duration,
-    /// The time without service before that, so that a flapping link is confirmed as well.
+    /// Downtime accumulated before `since`, so that a flapping link is also confirmed.
     lost: Duration,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Damper {
 }
 
 impl Damper {
-    /// Takes the present state: what is wrong, if anything.
+    /// Records the current problem, if any.
     pub(super) fn observe(&mut self, now: Duration, problem: Option<String>) {
         self.now = now;
         match (&mut self.episode, problem) {
@@ -77,7 +77,7 @@ impl Damper {
         Some(Fault { is_confirmed: is_failing && lost + (self.now - since) >= CONFIRM, reason })
     }
 
-    /// When the verdict changes if the observations do not.
+    /// When the state changes next if the observations stay the same.
     pub(super) fn deadline(&self) -> Option<Duration> {
         let episode = self.episode.as_ref()?;
         let wait =
@@ -90,7 +90,7 @@ impl Damper {
 mod tests {
     use super::*;
 
-    /// The changes of the verdict, in milliseconds, for a link that fails in these periods.
+    /// The state changes, in milliseconds, for a link that fails in these periods.
     fn verdicts(outages: &[(u64, u64)]) -> Vec<(u64, Option<bool>)> {
         let (mut damper, mut changes, mut last) = (Damper::default(), Vec::new(), None);
         for ms in 0..30_000 {

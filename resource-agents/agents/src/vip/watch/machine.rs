@@ -1,4 +1,4 @@
-//! What a node makes of its network for one virtual address. Pure.
+//! Evaluates a node's network for one virtual address. Pure.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::vip::config::{Config, Gateway};
 use crate::vip::gateway::Target;
 use crate::vip::place;
 
-/// The number of pings in a row without a reply that is a fault.
+/// Consecutive unanswered pings that count as a fault.
 const MISSED_MAX: u32 = 3;
 /// How long a network manager may take to restore the addresses of a link that has returned.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
-/// When tickle ACKs are sent after the address has arrived. The clients' answers only get here once
-/// the announcements have had their effect, and Linux answers at most two a second.
+/// Tickle ACK schedule after the address arrives. Client replies only get here once the announcements have
+/// taken effect, and Linux replies at most twice a second.
 const TICKLES_MS: [u64; 4] = [50, 700, 2000, 6000];
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(super) struct Watched {
     config: Config,
     /// The interface that was last found. Network managers remove the addresses of one without carrier.
     nic: Option<String>,
-    /// When it last had no link.
+    /// When the interface last had no link.
     link_lost: Option<Duration>,
     damper: Damper,
     is_here: bool,
@@ -46,7 +46,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    /// Continues where `before` was, if that had the same address and interface.
+    /// Carries over the state of `before` if it had the same address and interface.
     pub(super) fn new(config: Config, before: Option<Watched>) -> Watched {
         match before.filter(|before| before.config.wanted == config.wanted) {
             Some(before) => Watched { config, ..before },
@@ -70,7 +70,7 @@ impl Watched {
         links.find(|link| wanted.nic.as_ref().is_none_or(|nic| *nic == link.name))
     }
 
-    /// The interface that has the address, or would get it, if need be after it was set up.
+    /// The interface that has the address or would get it, possibly after being brought up.
     fn link<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
         let Snapshot { links, addresses, routes } = network;
         self.holder(network).or_else(|| {
@@ -86,7 +86,7 @@ impl Watched {
         self.config.gateway == Gateway::Default || self.link(network).is_none()
     }
 
-    /// What to ping.
+    /// The ping target.
     pub(super) fn gateway(&self, network: &Snapshot) -> Option<Target> {
         if self.config.gateway == Gateway::Unchecked {
             return None;
@@ -134,7 +134,7 @@ impl Watched {
         }
     }
 
-    /// Takes the present state of the network. `missed` counts the pings since the last reply.
+    /// Processes the current network state. `missed` counts the pings since the last reply.
     pub(super) fn step(
         &mut self,
         now: Duration,
@@ -166,7 +166,7 @@ impl Watched {
         actions
     }
 
-    /// Plans the announcements of a start once more. They are dropped if the address is not here.
+    /// Schedules the startup announcements again. They are dropped if the address is not on this node.
     pub(super) fn announce_again(&mut self, now: Duration) {
         let Config { announcements, pause, repeat, .. } = self.config;
         let starts = [Some(now), repeat.map(|delay| now + delay + pause * announcements)];
