@@ -1,6 +1,6 @@
-//! The character sets with one byte for each character that can be read.
+//! The supported single-byte character sets.
 
-/// What Windows-1252 has in place of the control characters 0x80 to 0x9f.
+/// The Windows-1252 characters for 0x80 to 0x9f.
 const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 /// Where ISO-8859-15 differs from ISO-8859-1.

@@ -1,7 +1,7 @@
-//! From the bytes of a file to text, and back.
+//! Decodes file contents to text, and back.
 //!
-//! An encoding is only guessed for comments. A wrong guess in a path or a password would go unnoticed, so
-//! other bytes that are not valid are refused. Line numbers in the text are those of the file.
+//! An encoding is only guessed for comments. A wrong guess in a path or password would go unnoticed, so
+//! invalid bytes elsewhere are rejected. Line numbers are preserved.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use crate::xml;
 const BOM: &[u8] = "\u{feff}".as_bytes();
 const SAVE: &str = "save the file as UTF-8";
 
-/// The text of a file, with LF at the ends of lines and without byte order marks.
+/// Decodes a file to text with LF line endings and without byte order marks.
 ///
-/// It is UTF-8 or UTF-16, or XML in the encoding that it declares. Comments may be in Windows-1252, which
-/// includes the letters of Latin-1. XML loses its document type: see [`crate::without_doctype`].
+/// Accepts UTF-8, UTF-16, and XML in its declared encoding. Comments may be in Windows-1252, which includes
+/// the Latin-1 letters. An XML document type declaration is removed; see [`crate::without_doctype`].
 ///
 /// # Errors
-/// If it is in another encoding, or is not text.
+/// If the file has another encoding or is not text.
 pub fn decode(bytes: Vec<u8>) -> Result<String, DecodeError> {
     let text = match (Wide::of(&bytes), xml::declared_encoding(&bytes)) {
         (Some(wide), _) => wide.decode(&bytes)?,
@@ -36,13 +36,13 @@ fn normalized(mut text: String) -> String {
     if text.contains('\r') {
         text =
             if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") };
-        // The last line may have lost its LF only.
+        // The last line may end in a bare CR.
         if text.ends_with('\r') {
             text.pop();
         }
     }
     if text.contains('\u{feff}') {
-        // Files that were concatenated have further marks.
+        // Concatenated files contain further byte order marks.
         let lines = text.split_inclusive('\n');
         text = lines.map(|line| line.trim_start_matches('\u{feff}')).collect();
     }
@@ -92,7 +92,7 @@ fn declared(bytes: Vec<u8>, name: &str) -> Result<String, DecodeError> {
     if let Some(charset) = Charset::named(&key) {
         return Ok(charset.decode(&bytes).collect());
     }
-    // A file that says UTF-16 here was converted without changing its declaration.
+    // A file that declares UTF-16 here was converted without updating its declaration.
     let is_like_utf8 = key.starts_with("utf") || key.ends_with("ascii") || bytes.is_ascii();
     if !is_like_utf8 {
         let reason = format!("the encoding {name} is not supported; {SAVE}, and declare that");
@@ -127,7 +127,7 @@ fn utf8(bytes: Vec<u8>) -> Result<String, DecodeError> {
     Ok(text)
 }
 
-/// A place in a text, as far as it tells comments from the rest.
+/// Lexer state, used only to distinguish comments from other text.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Markup,
@@ -136,7 +136,7 @@ enum Place {
     Word,
     AfterBlank,
     Quoted(u8),
-    /// After `#` as a shell sees it, or in a line that begins with `;`, as systemd does.
+    /// After a shell-style `#`, or in a line that starts with a systemd-style `;`.
     LineComment,
 }
 
@@ -165,8 +165,8 @@ impl Place {
     }
 }
 
-/// The bytes for `text`, which is an edited version of the file `old`. Lines that were there keep their
-/// bytes, whatever the encoding of their comments is; new lines end as the first line of `old` does.
+/// Encodes `text`, an edited version of the file `old`. Unchanged lines keep their bytes, regardless of the
+/// encoding of their comments; new lines use the line ending of the first line of `old`.
 pub fn encode_like(old: &[u8], text: &str) -> Vec<u8> {
     if let Some(Wide::Utf16(unit)) = Wide::of(old) {
         let (pairs, _) = old.as_chunks::<2>();

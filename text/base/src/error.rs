@@ -1,4 +1,4 @@
-//! The error of decoding.
+//! The decoding error.
 
 /// Why bytes are not accepted as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -6,12 +6,12 @@
 pub struct DecodeError {
     /// The line, from 1.
     pub line: usize,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub reason: String,
 }
 
 impl DecodeError {
-    /// A problem that follows the text `before`.
+    /// An error located after the text `before`.
     pub(crate) fn after(before: &str, reason: String) -> DecodeError {
         DecodeError { line: before.matches('\n').count() + 1, reason }
     }

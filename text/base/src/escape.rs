@@ -33,7 +33,7 @@ fn escape(text: &str, is_special: impl Fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// `text` in at most `max` bytes, of which the last three are `...` if it is longer.
+/// Truncates `text` to at most `max` bytes, ending in `...` if shortened.
 pub fn shortened(text: &str, max: usize) -> Cow<'_, str> {
     if text.len() <= max {
         return Cow::Borrowed(text);

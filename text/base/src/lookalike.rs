@@ -1,16 +1,16 @@
-//! Characters that word processors and web pages put in place of ASCII. Commands that were copied from
-//! there look right and mean something else.
+//! Characters that word processors and web pages substitute for ASCII. Commands copied from them look right
+//! but mean something else.
 
 use std::fmt;
 
-/// A character that is easily mistaken for another one, or for none.
+/// A character that is invisible or easily mistaken for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookalike {
     /// A space other than U+0020, such as the non-breaking one.
     Space(char),
     /// A typographic quote.
     Quote(char),
-    /// One without a width.
+    /// A zero-width character.
     Invisible(char),
 }
 
@@ -27,20 +27,20 @@ pub fn lookalike(c: char) -> Option<Lookalike> {
 }
 
 impl Lookalike {
-    /// The first one in a name, where none belongs.
+    /// The first lookalike in a name, where none is valid.
     pub fn in_name(name: &str) -> Option<Lookalike> {
         name.chars().find_map(lookalike)
     }
 
-    /// The first one in a value that is probably a mistake. Quotes only count at its start: within a
-    /// text, they are usually meant.
+    /// The first lookalike in a value that is probably a mistake. Quotes only count at the start, because
+    /// elsewhere they are usually intentional.
     pub fn in_value(value: &str) -> Option<Lookalike> {
         let is_odd = |found: &Lookalike| !matches!(found, Lookalike::Quote(_));
         let first = value.chars().next().and_then(lookalike);
         first.or_else(|| value.chars().filter_map(lookalike).find(is_odd))
     }
 
-    /// What to do about it.
+    /// Advice for the user.
     pub fn remedy(self) -> &'static str {
         match self {
             Lookalike::Space(_) => "replace it with an ordinary space",

@@ -1,8 +1,8 @@
-//! What precedes the root element of an XML document.
+//! Handles the XML prolog.
 
 use crate::error::DecodeError;
 
-/// The longest XML declaration that is looked at, in bytes.
+/// Maximum bytes of an XML declaration to examine.
 const DECLARATION_MAX: usize = 256;
 
 /// The encoding that an XML declaration at the start names.
@@ -14,16 +14,17 @@ pub(crate) fn declared_encoding(bytes: &[u8]) -> Option<String> {
     Some(value.split_once(['"', '\''])?.0.to_owned())
 }
 
-/// XML with blanks in place of its document type declaration; other text is unchanged.
+/// Replaces an XML document type declaration with blanks; other text is unchanged.
 ///
-/// This is not left to the XML parser: each node parses a change itself, and nodes of an earlier release
-/// would refuse what the others accept. No external DTD is ever loaded.
+/// This is not left to the XML parser, because each node parses a change itself, and nodes of an earlier
+/// release would reject what the others accept. No external DTD is ever loaded.
 ///
 /// # Errors
-/// If it declares entities or attribute defaults, without which the document would mean something else.
+/// If the declaration defines entities or attribute defaults, whose removal would change the document's
+/// meaning.
 pub fn without_doctype(mut text: String) -> Result<String, DecodeError> {
     let Some(start) = doctype_start(&text) else { return Ok(text) };
-    // Without an end, the parser says what is wrong.
+    // Leave an unterminated declaration for the parser to report.
     let Some(length) = doctype_length(&text[start..]) else { return Ok(text) };
     let doctype = &text[start..start + length];
     if let Some(at) = ["<!ENTITY", "<!ATTLIST"].iter().filter_map(|word| doctype.find(word)).min() {

@@ -1,5 +1,5 @@
-//! Reads the files that users write. All programs do it here, so that they accept the same files (see
-//! [`text_base::decode`]), stop at a limit, and give the same reasons.
+//! Reads user-written files. All programs use this crate, so they accept the same files (see
+//! [`text_base::decode`]), enforce size limits and report the same errors.
 
 #![forbid(unsafe_code)]
 
@@ -9,35 +9,33 @@ use std::path::Path;
 
 use text_base::DecodeError;
 
-/// The largest file with settings, in bytes.
+/// Maximum size of a settings file, in bytes.
 pub const SETTINGS_MAX: u64 = 4 << 20;
 
 /// A file that cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {name}: {cause}")]
 pub struct Error {
-    /// Its path, or what else it is called.
+    /// The path, or another display name.
     pub name: String,
-    /// The reason.
     pub cause: Cause,
 }
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Cause {
-    /// The system's reason.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It has more than so many bytes.
+    /// The file exceeds this many bytes.
     #[error("it is larger than {} MiB", .0 >> 20)]
     TooLarge(u64),
-    /// It is not text in an encoding that can be read.
+    /// The file is not text in a supported encoding.
     #[error(transparent)]
     Encoding(#[from] DecodeError),
 }
 
 impl Error {
-    /// Whether the file does not exist. That is the only reason to go on without an optional file.
+    /// Whether the file does not exist, which is the only acceptable reason to skip an optional file.
     pub fn is_missing(&self) -> bool {
         let kinds = [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory];
         matches!(&self.cause, Cause::Io(error) if kinds.contains(&error.kind()))
@@ -112,7 +110,7 @@ pub fn read_lossy(path: impl AsRef<Path>, max: u64) -> Result<String, Error> {
 
 /// The bytes to write if `text` is an edited version of the file: see [`text_base::encode_like`].
 pub fn encode_for(path: &Path, text: &str) -> Vec<u8> {
-    // A file that cannot be read has nothing to preserve.
+    // An unreadable file has nothing to preserve.
     let old = open(path, SETTINGS_MAX).ok().and_then(|file| bytes(file, SETTINGS_MAX).ok());
     text_base::encode_like(&old.unwrap_or_default(), text)
 }
@@ -121,7 +119,7 @@ fn bytes(input: impl Read, max: u64) -> Result<Vec<u8>, Cause> {
     let mut input = input.take(max);
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes)?;
-    // One more byte in the same vector could double its size.
+    // Probe with a separate buffer, because one more byte could double the vector's capacity.
     match input.into_inner().take(1).read_to_end(&mut Vec::new())? {
         0 => Ok(bytes),
         _ => Err(Cause::TooLarge(max)),
