@@ -29,12 +29,12 @@ impl<'a> RecordedNode<'a> {
         self.0.attr("id")
     }
 
-    /// Whether it is a remote node, whose id is its name.
+    /// Whether this is a remote node, whose id is its name.
     pub fn is_remote(self) -> bool {
         self.0.attr("remote_node") == Some("true")
     }
 
-    /// Whether it is a remote node in maintenance.
+    /// Whether this is a remote node in maintenance.
     pub fn is_in_maintenance(self) -> bool {
         self.0.attr("node_in_maintenance") == Some("1")
     }
@@ -136,9 +136,9 @@ fn operation_record(op: Node<'_>) -> OperationRecord {
 pub struct RemoteNode {
     /// The node name, which is also the id of its connection resource.
     pub name: String,
-    /// Whether it is a guest node: one that runs inside another resource.
+    /// Whether this is a guest node, which runs inside another resource.
     pub is_guest: bool,
-    /// Whether it is the container of a bundle.
+    /// Whether the node is a bundle's container.
     pub in_bundle: bool,
 }
 

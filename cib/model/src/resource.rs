@@ -61,7 +61,7 @@ pub struct OpDef {
     pub role: Option<Str>,
     /// The timeout, as written in the element.
     pub timeout: Option<Str>,
-    /// What to do on failure, as written in the element.
+    /// The `on-fail` value, as written in the element.
     pub on_fail: Option<Str>,
     /// All XML attributes, which count as meta-attributes.
     pub attrs: Vec<(Str, Str)>,
@@ -127,7 +127,7 @@ pub struct BundleDef {
     pub promoted_max: i32,
     /// Number of containers.
     pub replicas: i32,
-    /// How many of them may run on one host.
+    /// Maximum containers per host.
     pub replicas_per_host: i32,
     pub run_command: Option<Str>,
     /// Further options for the container runtime.

@@ -106,7 +106,6 @@ pub enum Condition {
         kind: Option<ValueKind>,
         /// The value to compare with.
         value: Option<Str>,
-        /// Where that value comes from.
         source: ValueSource,
     },
     /// Time within bounds, both inclusive.
@@ -165,7 +164,7 @@ pub enum ValueKind {
     Version,
 }
 
-/// Where the value to compare with comes from.
+/// The source of the comparison value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueSource {
     /// The value is a literal.

@@ -287,12 +287,12 @@ impl HistoryOp {
         self.recorded.word(Word::FeatureSet)
     }
 
-    /// Where a migration came from.
+    /// A migration's source node.
     pub fn migrate_source(&self) -> Option<&str> {
         self.recorded.word(Word::MigrateSource)
     }
 
-    /// Where a migration goes.
+    /// A migration's target node.
     pub fn migrate_target(&self) -> Option<&str> {
         self.recorded.word(Word::MigrateTarget)
     }

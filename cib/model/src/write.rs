@@ -185,7 +185,6 @@ pub struct OperationRecord {
     pub fence_held: bool,
 }
 
-/// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationResult {
     /// The call id on the node.
@@ -196,9 +195,9 @@ pub struct OperationResult {
     pub status: i32,
     /// The failure reason; possibly empty.
     pub reason: String,
-    /// How long it ran, in milliseconds.
+    /// Execution time in milliseconds.
     pub ran_ms: u64,
-    /// How long it was queued, in milliseconds.
+    /// Queue time in milliseconds.
     pub queued_ms: u64,
 }
 
@@ -236,7 +235,7 @@ pub fn blocked<'a>(cib: cib_xml::Node<'a>, dc: &str) -> Option<&'a str> {
 }
 
 impl Update {
-    /// Whether it concerns the status rather than the configuration or the partition.
+    /// Whether the update affects the status rather than the configuration or the partition.
     pub fn is_status(&self) -> bool {
         !matches!(
             self,

@@ -43,7 +43,7 @@ pub(crate) struct Attr {
     pub(crate) range: Range,
 }
 
-/// How many children there may be.
+/// The allowed number of children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Count {
     One,
@@ -88,7 +88,7 @@ pub(crate) struct Element {
     pub(crate) deny_names: Vec<(Vec<&'static str>, Range)>,
     pub(crate) deny_pairs: Vec<(Vec<&'static str>, Range)>,
     pub(crate) needs_value: Option<Range>,
-    /// Whether it may contain text.
+    /// Whether the element may contain text.
     pub(crate) text: bool,
     pub(crate) open: bool,
     pub(crate) date_operands: bool,

@@ -23,7 +23,7 @@ pub struct Problem {
     pub attribute: Option<String>,
     /// The id in a dangling reference.
     pub dangling: Option<String>,
-    /// What is wrong, and what was expected.
+    /// The problem and the expected value.
     pub message: String,
 }
 

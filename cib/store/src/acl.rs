@@ -22,7 +22,7 @@ pub(crate) const CHANGE_VISITS: usize = 100;
 /// Users to whom no rules apply.
 const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
 
-/// What a permission allows.
+/// The access that a permission grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Read,
@@ -304,7 +304,7 @@ pub fn may_write_state(doc: &Doc, who: &Who, node: Option<&str>, part: StatePart
 /// A decision about part of a change, to explain why a change was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Whether it concerns the creation of an element.
+    /// Whether the decision is about creating an element.
     pub creation: bool,
     /// The decision, the element and the kind of rule that applied.
     pub text: String,

@@ -125,7 +125,7 @@ pub struct StoreError {
     pub kind: ErrorKind,
     /// Details; may be empty.
     pub detail: String,
-    /// What was refused, as XML (`<failed>…</failed>`), where Pacemaker reports it.
+    /// The failure report as XML (`<failed>…</failed>`), where Pacemaker provides one.
     pub output: Option<String>,
 }
 

@@ -204,7 +204,7 @@ pub struct Requested {
 struct Pending {
     request: u64,
     write: Write,
-    /// Whether it was broadcast in the current view.
+    /// Whether the write was broadcast in the current view.
     sent: bool,
 }
 

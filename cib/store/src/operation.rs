@@ -29,14 +29,14 @@ pub enum Operation {
     },
     /// Adds an element; refused if one with the same name and id exists.
     Create {
-        /// Where to add.
+        /// The parent of the new element.
         target: Target,
         /// The element, or a whole section whose children are added.
         xml: String,
     },
     /// Merges an element into the one with the same name and id.
     Modify {
-        /// Where to search.
+        /// The search scope.
         target: Target,
         xml: String,
         /// Add the element if there is none to merge it into.
@@ -46,7 +46,7 @@ pub enum Operation {
     },
     /// Deletes the first element that matches; it is not an error if there is none.
     Delete {
-        /// Where to search; an XPath expression selects the element to delete.
+        /// The search scope, or an XPath expression that selects the element to delete.
         target: Target,
         /// The name and attributes that the element must have; ignored with an XPath expression.
         xml: Option<String>,
@@ -57,7 +57,7 @@ pub enum Operation {
     },
     /// Replaces the element with the same name and id.
     Replace {
-        /// Where to search.
+        /// The search scope.
         target: Target,
         /// The new element; a `cib` replaces everything, unless it is older.
         xml: String,

@@ -31,7 +31,7 @@ pub struct Edit {
 pub struct Splice {
     /// The position of the first one.
     pub from: u32,
-    /// How many are removed.
+    /// Number of children removed.
     pub removed: u32,
     /// The replacement, as XML.
     pub added: String,

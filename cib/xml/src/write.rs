@@ -64,7 +64,7 @@ fn write_content(node: Node<'_>, style: Style, depth: usize, out: &mut String) {
     out.push('>');
 }
 
-/// Appends the start tag of an element, without what ends it: `>` or `/>`.
+/// Appends an element's start tag without the closing `>` or `/>`.
 pub fn open_tag<'a>(name: &str, attrs: impl Iterator<Item = (&'a str, &'a str)>, out: &mut String) {
     out.push('<');
     out.push_str(name);

@@ -73,7 +73,7 @@ pub struct ClientConfig {
     pub timing: Timing,
 }
 
-/// What a session reports to its driver.
+/// An event for the session's driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// Logged in; commands may be sent.
@@ -99,7 +99,7 @@ struct Session {
     next_number: u8,
 }
 
-/// What RAKP messages 3 and 4 need from the earlier ones.
+/// Handshake state needed for RAKP messages 3 and 4.
 struct Handshake {
     suite: CipherSuite,
     bmc_session: u32,

@@ -134,7 +134,7 @@ pub struct Watcher {
     has_started: bool,
     /// Whether this host is self-fencing.
     ends: bool,
-    /// Since when the watchdog must not be fed.
+    /// When feeding the watchdog stopped.
     unfed_since: Option<Duration>,
     /// Whether the loss of the disk majority has been logged.
     is_cut_off: bool,
@@ -143,7 +143,7 @@ pub struct Watcher {
 
 /// Whether reading `good` disks is enough to see every message.
 fn finds_all(good: usize, disks: usize) -> bool {
-    // Of two disks, a sender has written to both.
+    // With two disks, a sender must have written to both.
     good > 0 && (disks <= 2 || good > disks / 2)
 }
 

@@ -49,7 +49,7 @@ pub enum Error {
          --rrega=1 --iekey'. Then restart this host"
     )]
     OtherKey,
-    /// The key was removed again at once.
+    /// The key was removed right after it was registered.
     #[error("the key {0} was removed while it was being registered: the node is being fenced")]
     Removed(Key),
     /// The disk accepted the command to remove the key but kept the key.

@@ -37,9 +37,9 @@ pub struct ConfError {
     pub line: usize,
     /// The key or section with its path, such as `totem.token`.
     pub key: String,
-    /// What is wrong, and what was expected.
+    /// The problem and the expected value.
     pub problem: String,
-    /// What to write instead.
+    /// The suggested fix.
     pub remedy: String,
 }
 

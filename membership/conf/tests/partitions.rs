@@ -142,7 +142,7 @@ impl World {
         }
         let early = self.rng.chance(500).then(|| self.attachments());
         for view in 0..self.views.len() {
-            // What members send from now on belongs to their next view.
+            // Messages sent from now on belong to the members' next view.
             let sent = self.views[view].order.len();
             for (_, group) in &groups {
                 self.finish(view, group, sent);

@@ -41,7 +41,7 @@ struct Node {
     members: Vec<NodeId>,
     /// When the node installed the ring.
     since: Instant,
-    /// What the layers above the ring see: the members, and whether they may act.
+    /// The view reported to the upper layers: the members, and whether they may act.
     acts: (Vec<NodeId>, bool),
     up: bool,
     connection: Option<ConnectionId>,

@@ -35,7 +35,7 @@ impl Payload {
     }
 }
 
-/// What a member reports: a view, and the payloads delivered in it with their senders.
+/// A view reported by a member, and the payloads delivered in it with their senders.
 type Told = (View, Vec<(NodeId, Payload)>);
 
 struct Member {

@@ -351,7 +351,7 @@ pub struct Totem {
     pub(crate) idle_visits: u32,
     /// A member has requested the token since we last forwarded it.
     pub(crate) wanted: bool,
-    /// Since when `aru` has not advanced although messages are missing.
+    /// Start of the current stall, in which `aru` does not advance although messages are missing.
     pub(crate) stalled: Option<(u64, Instant)>,
     /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
     /// messages are sent until then.

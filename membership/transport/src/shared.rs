@@ -54,7 +54,7 @@ pub struct Options {
 #[derive(Clone, Copy, Debug)]
 pub struct SilenceLimit {
     pub time: Duration,
-    /// What an operator can do to raise it, for the log: "raise X".
+    /// Log advice on raising the limit, in the form "raise X".
     pub remedy: &'static str,
 }
 

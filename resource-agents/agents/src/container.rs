@@ -328,8 +328,8 @@ fn start(config: &Config) -> Result<(), Failure> {
     if config.drop_in_dependency {
         scopes::order_before_daemon(&config.command()?.id(&config.name)?)?;
     }
-    // A container that exits at once has not started. Otherwise wait until its check succeeds; the
-    // start action's timeout limits that.
+    // A container that exits immediately has not started. Otherwise wait for its check to succeed, up to the
+    // start timeout.
     loop {
         match runtime.state(&config.name)? {
             State::Running { .. } => {}
@@ -422,7 +422,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// Runs the configured check inside the container. The inner result is that of the check.
+/// Runs the configured check inside the container. The inner result is the check's.
 fn check_inside(config: &Config) -> Result<Result<(), String>, Failure> {
     let Some(check) = &config.monitor_cmd else { return Ok(Ok(())) };
     config.command()?.check(&config.name, check)

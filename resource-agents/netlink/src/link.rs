@@ -51,9 +51,9 @@ pub struct Link {
 pub struct VethPeer<'a> {
     /// Name of the other end.
     pub name: &'a str,
-    /// Its namespace; `None` is that of the socket.
+    /// The peer's namespace; `None` for the socket's.
     pub namespace: Option<Namespace<'a>>,
-    /// Its hardware address; `None` lets the kernel choose.
+    /// The peer's hardware address; `None` lets the kernel choose.
     pub mac: Option<[u8; 6]>,
 }
 

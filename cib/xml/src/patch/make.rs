@@ -34,9 +34,8 @@ pub fn make(old: &Doc, new: &Doc, positions: Positions) -> Option<Doc> {
     Some(patch)
 }
 
-/// The inverse of `patch`, which has changed `before` to `after`. The cost depends on the change and
-/// the number of siblings, unless something was moved or shares its path with something else: then it
-/// is that of [`make`].
+/// The inverse of `patch`, which changed `before` to `after`. The cost depends on the change and the number
+/// of siblings. With moves or ambiguous paths, it falls back to [`make`].
 pub fn make_reverse(before: &Doc, after: &Doc, patch: &Doc) -> Option<Doc> {
     let back = back_by_paths(before, after, patch);
     back.unwrap_or_else(|| make(after, before, Positions::Count))

@@ -429,7 +429,7 @@ impl Parser {
         Ok(out)
     }
 
-    /// Reads `/step//step…`; `slash` says that a slash comes first.
+    /// Parses `/step//step…`; `slash` is set if a slash comes first.
     fn steps(&mut self, steps: &mut Vec<Step>, slash: bool) -> Result<(), XPathError> {
         let mut slash = slash;
         loop {

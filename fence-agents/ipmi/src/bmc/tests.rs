@@ -73,7 +73,7 @@ fn config(user: &str, password: &str) -> ClientConfig {
     }
 }
 
-/// What the network does with a datagram.
+/// The network's effect on a datagram.
 #[derive(Clone, Copy, PartialEq)]
 enum Fate {
     Deliver,

@@ -289,7 +289,7 @@ impl Peer {
 
     fn suspect_after(&self, timing: &Timing) -> Duration {
         let steady = self.spacing_mean + self.spacing_deviation * 6;
-        // A single pause says nothing about the next silence, and must not delay its detection.
+        // Ignore a single outlier, which does not predict the next gap and must not delay detection.
         let [_, repeated] = self.spacing_peaks;
         let peak = repeated + repeated / 2;
         let usual = steady.max(peak).clamp(timing.suspect, timing.suspect_max.max(timing.suspect));

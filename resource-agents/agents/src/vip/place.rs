@@ -1,4 +1,4 @@
-//! Which interface an address belongs on, and with what prefix length. Pure.
+//! Selects the interface and prefix length for an address. Pure.
 
 use std::net::{IpAddr, Ipv4Addr};
 
