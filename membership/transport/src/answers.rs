@@ -162,7 +162,7 @@ mod tests {
     fn a_host_says_that_nobody_listens() {
         let answers = Answers::open();
         if answers.sockets.is_empty() {
-            return; // Without the privilege there is nothing to see.
+            return; // Raw sockets need CAP_NET_RAW.
         }
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
