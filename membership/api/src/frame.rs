@@ -135,7 +135,7 @@ mod tests {
     use crate::Request;
 
     #[test]
-    fn frames_are_read_as_they_were_written() {
+    fn frames_round_trip() {
         let frame = words(&Request::Keys("runtime.".to_owned()));
         assert!(frame.len().is_multiple_of(8));
         let (kind, contents, whole) = first(&frame, 100).unwrap().unwrap();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_says_whose_messages_follow() {
+    fn batch_header_identifies_sender() {
         let batch = Batch { node: 1, pid: 77, group: b"dlm:controld".to_vec() };
         let bytes = batch.encode(24);
         let (kind, length) = read_head(*bytes.first_chunk().unwrap()).unwrap();

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_as_long_as_their_kind_says() {
+    fn number_size_matches_type() {
         for (size, kind) in [(1, 2), (2, 4), (4, 6), (8, 8)] {
             let value = Value::unsigned(size, 7);
             assert!(value.is_valid() && value.kind == kind, "{value:?}");

@@ -4,7 +4,7 @@ use membership_api::frame::Batch;
 use membership_api::{Event, Hello, PROTOCOL, Request, Response};
 
 #[test]
-fn libraries_and_daemon_talk_in_the_same_words_as_in_earlier_releases() {
+fn library_protocol_matches_earlier_releases() {
     let mut all = vec![];
     let mut add = |kind: &str, examples: Vec<(String, Vec<u8>)>| {
         all.extend(examples.into_iter().map(|(name, bytes)| (format!("{kind} {name}"), bytes)));

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_incarnation_is_larger_than_the_one_before_whatever_the_clock_does() {
+    fn incarnation_increases_regardless_of_clock() {
         let before = Incarnation::default().next(Duration::from_secs(2_000_000_000));
         for clock in [0, 1, 1_000_000_000, 1_999_999_999, 2_000_000_000, 2_000_000_001, u64::MAX] {
             let next = before.next(Duration::from_secs(clock));

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_use_the_newest_version_that_both_have() {
+    fn negotiates_highest_common_version() {
         let [old, new, next] = [(9, 10), (10, 11), (11, 12)].map(|(l, h)| Versions::new(l, h));
         assert_eq!(old.common(new), Some(Versions::new(10, 10)));
         assert_eq!(new.common(next), Some(Versions::new(11, 11)));
@@ -56,7 +56,7 @@ mod tests {
 
     /// The ring relies on this property because it compares members pairwise.
     #[test]
-    fn where_every_two_have_a_version_in_common_all_have_one() {
+    fn pairwise_overlap_implies_common_version() {
         let ranges = || (0..5).flat_map(|l| (l..5).map(move |h| Versions::new(l, h)));
         for a in ranges() {
             for b in ranges() {

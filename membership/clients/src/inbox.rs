@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_messages_of_programs_are_dropped_and_their_place_is_marked() {
+    fn overflow_drops_only_client_messages_and_marks_gap() {
         let (sender, mut receiver) = channel().unwrap();
         sender.deliver(delivered(vec![0; BYTES_MAX + 1]));
         (0..3).for_each(|_| sender.deliver(delivered(vec![0; 8])));

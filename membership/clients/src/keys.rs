@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_can_keep_values_but_not_replace_those_of_the_daemon() {
+    fn clients_can_set_keys_except_daemon_owned_ones() {
         let mut keys = Keys::default();
         let number = Value::unsigned(4, 1);
         assert_eq!(keys.set("totem.token".into(), Some(number.clone())), Err(CS::Access));

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_daemon_ends_if_nobody_objects_or_regardless() {
+    fn shuts_down_without_veto_or_when_forced() {
         let (now, ids) = (Instant::now(), [1, 2, 3].map(ClientId));
         let ask = |flags| Question::new(now, ids[0], flags, ids.into_iter());
         let mut question = ask(0);

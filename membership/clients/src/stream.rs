@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_arrives_whatever_its_size() {
+    fn output_of_any_size_is_delivered() {
         let (one, two) = UnixStream::pair().unwrap();
         one.set_nonblocking(true).unwrap();
         two.set_nonblocking(true).unwrap();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_has_to_wait_can_finish_one_message_however_large() {
+    fn blocked_client_can_finish_one_large_message() {
         let (one, two) = UnixStream::pair().unwrap();
         one.set_nonblocking(true).unwrap();
         two.set_nonblocking(true).unwrap();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn only_many_messages_that_leave_room_are_a_short_stream() {
+    fn short_stream_needs_many_messages_and_few_bytes() {
         for (size, count, is_short) in [(64, 7, false), (64, 8, true), (1000, 100, false)] {
             let (one, two) = UnixStream::pair().unwrap();
             (&one).write_all(&message(size).repeat(count)).unwrap();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn small_messages_are_taken_together_and_words_alone() {
+    fn batches_small_messages_but_not_control_frames() {
         let (one, two) = UnixStream::pair().unwrap();
         let words = frame::words(&7u8);
         let bytes = [message(8), message(9), words.clone(), vec![0xff; 8]].concat();

@@ -125,7 +125,7 @@ fn name(text: &str) -> Name {
 }
 
 #[test]
-fn a_program_is_served_like_by_corosync() {
+fn client_libraries_behave_like_corosync() {
     let folder = tempfile::tempdir().unwrap();
     let user = nix::unistd::getuid();
     let text = format!(

@@ -228,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn switches_and_words_are_read_in_any_case() {
+    fn booleans_and_keywords_are_case_insensitive() {
         let totem = |lines: &str| parse(&format!("totem {{\n{lines}\n}}\n")).unwrap().totem;
         assert!(totem("secauth: On").encrypted && !totem("secauth: OFF").encrypted);
         assert_eq!(totem("transport: UDPU").transport, crate::Transport::Udpu);
     }
 
     #[test]
-    fn the_messages_about_any_file_are_short() {
+    fn diagnostics_are_bounded() {
         let node = "node {\nnodeid: 1\nring0_addr: a\n}\n";
         for text in [
             "a {\n".repeat(200_000),

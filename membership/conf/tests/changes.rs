@@ -32,7 +32,7 @@ fn said(running: &Config, new: &Config) -> String {
 }
 
 #[test]
-fn changes_are_named_and_the_order_of_the_file_does_not_matter() {
+fn lists_changes_regardless_of_file_order() {
     let running = conf("token: 1000", &THREE);
     let moved = conf("token: 1000", &[THREE[2], THREE[0], THREE[1]]);
     assert_eq!(said(&running, &moved), "");
@@ -46,7 +46,7 @@ fn changes_are_named_and_the_order_of_the_file_does_not_matter() {
 }
 
 #[test]
-fn what_a_running_daemon_keeps_is_refused_with_the_reason() {
+fn rejects_restart_only_changes_with_reason() {
     let running = conf("", &THREE);
     for (new, reason) in [
         (conf("cluster_name: b", &THREE), "totem.cluster_name cannot be changed"),
@@ -61,7 +61,7 @@ fn what_a_running_daemon_keeps_is_refused_with_the_reason() {
 }
 
 #[test]
-fn settings_of_the_host_that_need_a_restart_are_named() {
+fn lists_host_settings_that_need_a_restart() {
     let with = |sections: &str| {
         let nodes = "nodelist {\nnode {\nnodeid: 1\nring0_addr: one\n}\n}\n";
         parse(&format!("{nodes}{sections}")).expect("the file is right")
@@ -166,7 +166,7 @@ fn all_members_adopt_a_configuration_or_none_does() {
 }
 
 #[test]
-fn a_member_that_cannot_read_its_file_in_time_is_named() {
+fn reports_member_whose_check_times_out() {
     let mut members = Members::new();
     assert!(members.propose(1));
     members.run(&[2]);
@@ -181,7 +181,7 @@ fn a_member_that_cannot_read_its_file_in_time_is_named() {
 }
 
 #[test]
-fn a_change_of_the_membership_ends_it() {
+fn membership_change_aborts_agreement() {
     let mut members = Members::new();
     assert!(members.propose(1));
     members.run(&[2]);
@@ -199,7 +199,7 @@ fn a_change_of_the_membership_ends_it() {
 }
 
 #[test]
-fn the_configuration_of_a_member_with_quorum_is_in_force_then_the_newest() {
+fn quorate_configuration_wins_then_newest() {
     let [old, new] = ["", "token: 500"].map(|t| identity(&conf(t, &THREE).shared_settings()));
     assert_ne!(old, new);
     let votes = identity_of_votes(&conf("token: 500", &THREE).shared_settings());

@@ -57,7 +57,7 @@ fn bad(text: &str) -> String {
 }
 
 #[test]
-fn a_file_as_pcs_writes_it() {
+fn parses_pcs_generated_file() {
     let c = good(PCS);
     assert_eq!(c.warnings, vec![]);
     assert_eq!(c.totem.cluster_name, "alpha");
@@ -75,7 +75,7 @@ fn a_file_as_pcs_writes_it() {
 }
 
 #[test]
-fn logging_has_levels_for_each_place_and_subsystem() {
+fn log_levels_per_destination_and_subsystem() {
     use LogLevel::{Debug, Error, Info, Warning};
     let levels = |[stderr, file, syslog]: [LogLevel; 3]| LogLevels { stderr, file, syslog };
     let text = with_totem("")
@@ -129,7 +129,7 @@ fn with_totem(lines: &str) -> String {
 }
 
 #[test]
-fn encryption_is_off_only_in_words() {
+fn encryption_must_be_disabled_explicitly() {
     let cases = [
         ("", true),
         ("secauth: on", true),
@@ -146,7 +146,7 @@ fn encryption_is_off_only_in_words() {
 }
 
 #[test]
-fn unknown_and_idle_keys_are_told() {
+fn warns_about_unknown_and_ignored_keys() {
     let c = good(&with_totem("tokn: 5\nthreads: 2\nfoo {\nbar: 1\n}"));
     let shown: Vec<String> = c.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(
@@ -210,7 +210,7 @@ fn keys_that_existing_files_have_are_honoured_or_warned_about() {
 }
 
 #[test]
-fn wrong_values_are_all_told_with_line_and_remedy() {
+fn reports_all_invalid_values_with_line_and_remedy() {
     let text = with_totem("token: soon\ncrypto_cipher: rot13\nheartbeat_suspect: 60");
     assert_eq!(
         bad(&text),
@@ -238,7 +238,7 @@ fn wrong_values_are_all_told_with_line_and_remedy() {
 }
 
 #[test]
-fn an_id_can_come_from_an_address_where_corosync_has_it_so() {
+fn derives_node_id_from_address_like_corosync() {
     let text = |transport: &str| {
         format!(
             "totem {{\ntransport: {transport}\n}}\nnodelist {{\nnode {{\nname: a\nring0_addr: \
@@ -278,7 +278,7 @@ fn quorum_rules_are_checked() {
 }
 
 #[test]
-fn a_node_can_only_vote_where_a_majority_of_all_votes_decides() {
+fn votes_only_requires_majority_quorum() {
     let three = |voters: u32, quorum: &str| {
         let role = |n: u32| if n <= voters { "votes_only: yes\n" } else { "" };
         let node = |n: u32| format!("node {{\nring0_addr: n{n}\nnodeid: {n}\n{}}}\n", role(n));
@@ -301,7 +301,7 @@ fn a_node_can_only_vote_where_a_majority_of_all_votes_decides() {
 }
 
 #[test]
-fn no_text_can_crash_the_reader() {
+fn parser_never_panics() {
     let mut rng = membership_base::Rng::new(7);
     let words = ["totem", "{", "}", ":", "\n", "node", "nodelist", "nodeid: 1", "#", " ", "é"];
     for _ in 0..3000 {
@@ -400,7 +400,7 @@ fn a_quorum_device_that_cannot_work_is_refused() {
 }
 
 #[test]
-fn expected_votes_can_only_fall_if_there_is_room() {
+fn downscale_requires_lower_expected_votes() {
     let quorum = |lines: &str| good(&with_device(lines)).quorum;
     let q = quorum("    allow_downscale: 1\n    expected_votes: 1\n");
     assert!(q.allow_downscale && q.wait_for_all);

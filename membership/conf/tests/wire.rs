@@ -4,7 +4,7 @@ use membership_base::PROTOCOL;
 use membership_conf::agreement::{Message, Standing};
 
 #[test]
-fn members_agree_on_a_configuration_in_the_same_words_as_in_earlier_releases() {
+fn agreement_messages_match_earlier_releases() {
     let standing = Standing { identity: [1; 8], votes: [2; 8], generation: 3 };
     let mut all = tests_wire::messages::<Message>();
     all.push(("Standing".to_owned(), standing.encode().to_vec()));

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_of_programs_can_be_told_from_others() {
+    fn identifies_client_data_messages() {
         let group = Name::try_from(b"g".to_vec()).unwrap();
         let data = Message::Data { group: group.clone(), pid: 7 }.encode_with(b"text");
         assert!(is_data(&data));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_program_could_take_are_refused() {
+    fn rejects_overlong_group_names() {
         assert!(Name::try_from(vec![0; 128]).is_ok() && Name::try_from(vec![0; 129]).is_err());
     }
 }

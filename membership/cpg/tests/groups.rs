@@ -207,7 +207,7 @@ fn ids<const N: usize>(all: [u32; N]) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_process_is_told_of_all_members_and_gets_their_messages() {
+fn member_receives_membership_and_messages() {
     let mut world = World::new(2);
     world.divide(&[ids([1, 2])]);
     world.deliver_all();
@@ -229,7 +229,7 @@ fn a_process_is_told_of_all_members_and_gets_their_messages() {
 }
 
 #[test]
-fn a_merge_holds_up_nobody_and_strangers_are_heard_once_they_are_known() {
+fn merge_does_not_block_and_delivers_only_from_known_members() {
     let mut world = World::new(3);
     world.divide(&[ids([1, 2]), ids([3])]);
     world.deliver_all();
@@ -253,7 +253,7 @@ fn a_merge_holds_up_nobody_and_strangers_are_heard_once_they_are_known() {
 }
 
 #[test]
-fn a_process_that_has_ended_can_join_again_once_all_know() {
+fn process_can_rejoin_after_its_leave_is_delivered() {
     let mut world = World::new(1);
     let client = world.join(1, 1, "g");
     let groups = world.nodes.get_mut(&NodeId(1)).unwrap();
@@ -273,7 +273,7 @@ fn a_process_that_has_ended_can_join_again_once_all_know() {
 }
 
 #[test]
-fn nobody_sends_while_a_program_is_behind_and_one_that_does_not_read_is_given_up() {
+fn lagging_client_blocks_senders_until_dropped() {
     let mut world = World::new(2);
     world.divide(&[ids([1, 2])]);
     let client = world.join(1, 1, "g");
@@ -294,7 +294,7 @@ fn nobody_sends_while_a_program_is_behind_and_one_that_does_not_read_is_given_up
 
 /// `World::agree` compares the nodes' state between steps.
 #[test]
-fn all_members_that_know_each_other_see_the_same_whatever_happens() {
+fn members_agree_under_random_faults() {
     for seed in 0..400 {
         let mut rng = Rng::new(seed);
         let mut world = World::new(4);

@@ -4,7 +4,7 @@ use membership_base::PROTOCOL;
 use membership_cpg::Message;
 
 #[test]
-fn groups_are_told_of_in_the_same_words_as_in_earlier_releases() {
+fn group_messages_match_earlier_releases() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire.txt");
     tests_wire::check(file, PROTOCOL.highest, &tests_wire::messages::<Message>());
 }

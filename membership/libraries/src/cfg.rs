@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn structures_are_as_large_as_in_the_header() {
+    fn struct_sizes_match_header() {
         assert_eq!(size_of::<Address>(), 32);
         assert_eq!(size_of::<LinkStatus>(), 520);
         assert_eq!(size_of::<NodeStatus>(), 16 + 8 * 520);

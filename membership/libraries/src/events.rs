@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_wants_one_message_leaves_the_others_in_the_connection() {
+    fn single_dispatch_leaves_other_messages_in_socket() {
         let (mut one, two) = UnixStream::pair().unwrap();
         one.write_all(&[messages(3), messages(1)].concat()).unwrap();
         let mut inbox = Inbox::new();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_comes_in_pieces_is_read_whole() {
+    fn reassembles_partial_reads() {
         let (mut one, two) = UnixStream::pair().unwrap();
         let mut inbox = Inbox::new();
         let mut got = Vec::new();

@@ -71,7 +71,7 @@ fn accept(client: &mut Client) -> Vec<Effect> {
 }
 
 #[test]
-fn tls_is_used_if_both_sides_have_it_and_nothing_is_said_without_it_if_one_requires_it() {
+fn negotiates_tls_and_enforces_required_mode() {
     use Tls::{Off, On, Required};
     for (ours, expected) in [
         (Off, ["clear", "clear", "closed"]),
@@ -92,7 +92,7 @@ fn tls_is_used_if_both_sides_have_it_and_nothing_is_said_without_it_if_one_requi
 }
 
 #[test]
-fn the_witness_is_told_how_to_break_ties() {
+fn sends_tie_breaker_to_witness() {
     for (tie_breaker, keep) in [(TieBreaker::Highest, true), (TieBreaker::Node(NodeId(2)), false)] {
         let settings = Settings { tie_breaker, keep_active: keep, ..settings() };
         let (mut client, effects) = greeted(settings, Tls::Off);
@@ -105,7 +105,7 @@ fn the_witness_is_told_how_to_break_ties() {
 }
 
 #[test]
-fn checks_precede_each_membership_and_regular_ones_are_reported_if_their_result_changes() {
+fn heuristics_run_before_membership_and_report_changes() {
     let [timeout, sync_timeout, pause] = [1, 2, 3].map(Duration::from_secs);
     let reported = |effects: &[Effect]| {
         sent(effects).into_iter().find_map(|message| match message {

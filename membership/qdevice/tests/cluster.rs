@@ -452,7 +452,7 @@ fn three_nodes_with_lms() {
 
 /// The witness decides within seconds when one node is cut off.
 #[test]
-fn the_vote_goes_to_one_side_of_a_cut() {
+fn vote_goes_to_one_partition() {
     let mut world = World::new(1, 2, Algorithm::FfSplit);
     world.run(Duration::from_secs(10));
     assert!(world.nodes.values().all(|node| node.acts.1));

@@ -36,7 +36,7 @@ fn voting() -> External {
 }
 
 #[test]
-fn one_program_may_register_and_only_where_the_daemon_leaves_the_witness_to_it() {
+fn one_program_may_register_in_external_mode_only() {
     let mut machine = External::default();
     assert_eq!(machine.register(CONNECTION, NAME), Err(Refusal::NoDevice));
     machine.configure(Some(Settings { is_external: false, ..SETTINGS }));
@@ -54,7 +54,7 @@ fn one_program_may_register_and_only_where_the_daemon_leaves_the_witness_to_it()
 }
 
 #[test]
-fn the_vote_lasts_while_it_is_repeated_and_the_program_is_there() {
+fn vote_expires_on_timeout_or_disconnect() {
     let mut machine = voting();
     let later = NOW + SETTINGS.timeout / 2;
     assert_eq!(machine.vote(later, NAME, ring(100), true), Ok(()));
@@ -84,7 +84,7 @@ fn a_new_ring_waits_for_a_new_vote_but_not_for_a_silent_program() {
 }
 
 #[test]
-fn a_program_does_not_vote_for_another_device_than_the_one_that_it_has_started_with() {
+fn program_cannot_vote_after_device_is_replaced() {
     let mut machine = voting();
     assert_eq!(machine.configure(Some(SETTINGS)), None);
     assert_eq!(machine.configure(Some(Settings { identity: 2, ..SETTINGS })), Some(CONNECTION));

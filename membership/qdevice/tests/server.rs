@@ -90,7 +90,7 @@ fn one_witness_serves_a_hundred_clusters() {
 }
 
 #[test]
-fn nodes_that_do_not_fit_are_refused() {
+fn rejects_incompatible_nodes() {
     let mut server = Server::new(SETTINGS, NOW);
     assert_eq!(join(&mut server, 1, "a", INIT), ErrorCode::NONE);
     let second = Init { node: NodeId(2), ..INIT };
@@ -135,7 +135,7 @@ fn with_tls_a_node_needs_the_certificate_of_its_cluster() {
 
 /// `corosync-qdevice` disconnects permanently if it receives a vote earlier.
 #[test]
-fn a_node_gets_no_vote_before_it_has_said_who_its_members_are() {
+fn no_vote_before_membership_report() {
     let mut server = Server::new(SETTINGS, NOW);
     let told = |sent: &[(u64, Message)]| -> Vec<u64> {
         let votes = sent.iter().filter(|(_, m)| matches!(m, Message::VoteInfo { .. }));
@@ -156,7 +156,7 @@ fn a_node_gets_no_vote_before_it_has_said_who_its_members_are() {
 }
 
 #[test]
-fn the_half_that_has_the_vote_keeps_it_only_if_the_nodes_ask_for_that() {
+fn active_half_keeps_vote_only_with_keep_active() {
     for (keep, loser) in [(true, 1), (false, 2)] {
         let mut server = Server::new(SETTINGS, NOW);
         for n in [1, 2] {

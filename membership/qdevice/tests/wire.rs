@@ -68,7 +68,7 @@ fn read(bytes: &[u8]) -> Option<Result<Frame, ErrorCode>> {
 }
 
 #[test]
-fn every_message_can_be_read_again() {
+fn every_message_round_trips() {
     for message in every_message() {
         for seq in [None, Some(5)] {
             let frame = Frame { seq, message: message.clone() };
@@ -83,7 +83,7 @@ fn every_message_can_be_read_again() {
 
 /// Traffic captured between `corosync-qdevice` and `corosync-qnetd` 3.0.3.
 #[test]
-fn messages_are_those_of_the_established_programs() {
+fn encoding_matches_corosync() {
     let golden = include_str!("session.txt");
     for line in golden.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let digits: Vec<u8> = line.bytes().filter(u8::is_ascii_hexdigit).collect();
@@ -103,7 +103,7 @@ fn messages_are_those_of_the_established_programs() {
 }
 
 #[test]
-fn what_is_wrong_is_said_in_the_protocols_words() {
+fn invalid_messages_map_to_protocol_errors() {
     let error = |bytes: &[u8]| read(bytes).unwrap().unwrap_err();
     assert_eq!(error(&[0, 0, 0, 0, 0, 0]), ErrorCode::OPTION_MISSING, "no cluster name");
     assert_eq!(error(&[0, 99, 0, 0, 0, 0]), ErrorCode::UNSUPPORTED_MESSAGE);
@@ -116,7 +116,7 @@ fn what_is_wrong_is_said_in_the_protocols_words() {
 }
 
 #[test]
-fn any_bytes_can_be_read() {
+fn decoding_never_panics() {
     let mut rng = Rng::new(1);
     let messages = every_message();
     for _ in 0..200_000 {

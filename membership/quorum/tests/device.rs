@@ -63,7 +63,7 @@ fn one_of_two_nodes_is_quorate_with_the_vote_only() {
 }
 
 #[test]
-fn votes_that_may_linger_give_quorum_but_do_not_prove_that_nobody_else_has_it() {
+fn lingering_votes_give_quorum_but_not_sole_quorum() {
     for may_linger in [false, true] {
         let mut rules = rules(1, 2, 1);
         rules.device = rules.device.map(|device| Device { may_linger, ..device });
@@ -106,7 +106,7 @@ fn a_vote_for_another_ring_does_not_count() {
 }
 
 #[test]
-fn a_member_with_old_rules_hears_of_the_vote_too() {
+fn outdated_member_records_device_votes() {
     let mut counter = Votequorum::new(Rules { device: None, ..rules(1, 4, 1) });
     counter.set_outdated(true);
     assert!(!see(&mut counter, RING, &[1, 2]) && !counter.is_undecided());
@@ -115,7 +115,7 @@ fn a_member_with_old_rules_hears_of_the_vote_too() {
 }
 
 #[test]
-fn who_has_the_vote_can_remove_a_node() {
+fn partition_with_device_vote_can_remove_a_node() {
     let mut counter = counter(1, 3, 1);
     see(&mut counter, RING, &[1, 2]);
     let two = rules(1, 2, 1);
@@ -209,7 +209,7 @@ fn a_device_is_added_replaced_and_removed_while_the_nodes_have_a_majority_withou
 }
 
 #[test]
-fn what_was_said_about_a_device_does_not_count_for_the_next_one() {
+fn votes_for_replaced_device_are_discarded() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1, 2]);
     [1, 2].iter().for_each(|member| _ = hear(&mut counter, *member, true));
@@ -229,7 +229,7 @@ fn what_was_said_about_a_device_does_not_count_for_the_next_one() {
 /// The ring breaks while the last node reports that it is ready. One node has adopted the new witness and the
 /// other has not, so each may get its own witness's vote.
 #[test]
-fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
+fn neither_device_gives_quorum_during_replacement() {
     let [mut old, mut new] = [1, 2].map(|me| counter(me, 2, 1));
     for counter in [&mut old, &mut new] {
         see(counter, RING, &[1, 2]);
@@ -254,7 +254,7 @@ fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
 }
 
 #[test]
-fn waiting_for_the_device_has_an_end() {
+fn device_wait_times_out() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
     let end = counter.poll_timeout().unwrap();
@@ -267,7 +267,7 @@ fn waiting_for_the_device_has_an_end() {
 }
 
 #[test]
-fn nobody_waits_if_the_device_cannot_decide() {
+fn no_wait_if_device_cannot_affect_quorum() {
     let mut five = counter(1, 5, 1);
     assert!(!see(&mut five, RING, &[1, 2]) && !five.is_undecided(), "too few");
     assert!(see(&mut five, RING, &[1, 2, 3, 4]) && !five.is_undecided(), "enough");
@@ -281,7 +281,7 @@ fn with_lms_the_last_node_is_quorate() {
 }
 
 #[test]
-fn a_device_that_changes_its_mind_all_the_time_is_ignored_in_the_end() {
+fn flapping_device_is_eventually_ignored() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
     let changes = (0..2000).filter(|n| hear(&mut counter, 1, n % 2 == 0).is_some()).count();

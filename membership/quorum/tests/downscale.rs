@@ -205,7 +205,7 @@ impl World {
 }
 
 #[test]
-fn at_most_one_partition_has_quorum_whoever_leaves_and_returns() {
+fn at_most_one_quorate_partition_under_churn() {
     let mut few = 0;
     for seed in 0..1000 {
         let mut world = World::new(seed);

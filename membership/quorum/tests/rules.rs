@@ -102,7 +102,7 @@ fn two_node_needs_both_once_and_then_one() {
 }
 
 #[test]
-fn waiting_ends_by_joining_one_that_has_seen_all() {
+fn wait_for_all_ends_on_joining_member_that_saw_all() {
     let r = Rules { wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(!together(&mut all, &[1, 2, 3]), "a majority, but not all seen");
@@ -115,7 +115,7 @@ fn waiting_ends_by_joining_one_that_has_seen_all() {
 
 /// The other node may have acted alone while this one was down.
 #[test]
-fn one_of_two_that_met_the_other_only_briefly_waits_for_it_again() {
+fn two_node_waits_again_after_brief_contact() {
     let r = Rules { two_node: true, wait_for_all: true, ..rules(2) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2]) && together(&mut all, &[1]));
@@ -142,7 +142,7 @@ fn waiting_can_be_cancelled() {
 }
 
 #[test]
-fn one_half_of_an_even_split_goes_on() {
+fn tie_breaker_resolves_even_split() {
     for (breaker, winner, loser) in [
         (TieBreaker::Lowest, [1, 2], [3, 4]),
         (TieBreaker::Highest, [3, 4], [1, 2]),
@@ -165,7 +165,7 @@ fn the_next_node_of_a_list_does_not_break_ties_in_place_of_a_lost_one() {
 }
 
 #[test]
-fn the_last_men_stand() {
+fn last_man_standing_keeps_quorum() {
     let window = Duration::from_secs(10);
     let r = Rules { last_man_standing: Some(window), ..rules(5) };
     let mut all = counters(&r);
@@ -187,7 +187,7 @@ fn the_last_men_stand() {
 
 /// The last step needs a tie breaker, as votequorum(5) says.
 #[test]
-fn of_three_nodes_two_stand_and_with_a_tie_breaker_one() {
+fn last_man_standing_needs_tie_breaker_for_one_node() {
     let window = Some(Duration::from_secs(1));
     for tie_breaker in [None, Some(TieBreaker::Lowest)] {
         let last = tie_breaker.is_some();
@@ -204,7 +204,7 @@ fn of_three_nodes_two_stand_and_with_a_tie_breaker_one() {
 }
 
 #[test]
-fn who_missed_the_shrinking_learns_of_it() {
+fn rejoining_node_learns_lowered_expected_votes() {
     let r = Rules { last_man_standing: Some(Duration::from_secs(1)), ..rules(5) };
     let mut all = counters(&r);
     together(&mut all, &[1, 2, 3, 4, 5]);
@@ -218,7 +218,7 @@ fn who_missed_the_shrinking_learns_of_it() {
 }
 
 #[test]
-fn who_is_left_behind_by_the_last_men_does_not_go_on_without_them() {
+fn nodes_excluded_by_last_man_standing_stay_inquorate() {
     let window = Some(Duration::from_secs(1));
     let r = Rules { last_man_standing: window, wait_for_all: true, ..rules(5) };
     let mut all = counters(&r);
@@ -274,7 +274,7 @@ fn at_most_one_partition_is_quorate() {
 }
 
 #[test]
-fn controls_survive_the_wire_and_nonsense_does_not() {
+fn controls_round_trip_and_garbage_is_rejected() {
     for control in [Control::ExpectedVotes(7), Control::CancelWaitForAll, Control::Shrink] {
         assert_eq!(Control::decode(&control.encode()), Some(control));
     }
@@ -322,7 +322,7 @@ fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, Unsafe> {
 }
 
 #[test]
-fn nodes_come_and_go_one_by_one_while_the_cluster_runs() {
+fn nodes_are_added_and_removed_online_one_at_a_time() {
     for nodes in 3..12 {
         let all: Vec<u32> = (1..=nodes).collect();
         assert_eq!(adoption(&rules(nodes), &all, &rules(nodes + 1)), Ok(true), "{nodes} and one");
@@ -335,7 +335,7 @@ fn nodes_come_and_go_one_by_one_while_the_cluster_runs() {
 }
 
 #[test]
-fn a_change_that_could_cost_or_double_the_quorum_is_refused() {
+fn rejects_changes_risking_quorum_loss_or_split_brain() {
     let refused =
         |old: &Rules, members: &[u32], new: &Rules| adoption(old, members, new).unwrap_err();
     assert_eq!(refused(&rules(3), &[1], &rules(2)), Unsafe::NoQuorum);
@@ -404,7 +404,7 @@ fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last
 }
 
 #[test]
-fn a_node_that_adopts_the_rules_of_the_others_waits_for_nobody_they_have_seen() {
+fn adopting_node_inherits_wait_for_all_state() {
     let r = Rules { wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4]) && together(&mut all, &[1, 2, 3]));
@@ -467,7 +467,7 @@ fn leave(all: &mut BTreeMap<u32, Votequorum>, members: &[u32], node: u32) -> [bo
 }
 
 #[test]
-fn the_votes_of_nodes_that_leave_in_good_order_are_not_expected() {
+fn clean_leave_lowers_expected_votes() {
     let mut all = downscaling();
     for (members, left, expected) in
         [(&[1, 2, 3, 4, 5][..], 5, 4), (&[1, 2, 3, 4], 4, 3), (&[1, 2, 3], 3, 3)]
@@ -480,14 +480,14 @@ fn the_votes_of_nodes_that_leave_in_good_order_are_not_expected() {
 }
 
 #[test]
-fn the_votes_of_lost_nodes_are_expected_all_the_same() {
+fn node_loss_keeps_expected_votes() {
     let mut all = downscaling();
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(leave(&mut all, &[1, 2, 3], 3), [false, false], "nodes 4 and 5 may be somewhere");
 }
 
 #[test]
-fn a_node_that_has_said_farewell_does_not_act_alone() {
+fn leaving_node_is_not_quorate_alone() {
     let heavy =
         Rules { votes: [(NodeId(1), 3), (NodeId(2), 1), (NodeId(3), 1)].into(), ..rules(3) };
     let mut all = counters(&Rules { expected_votes: 1, allow_downscale: true, ..heavy });
@@ -497,7 +497,7 @@ fn a_node_that_has_said_farewell_does_not_act_alone() {
 }
 
 #[test]
-fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
+fn leaving_member_is_not_counted_for_quorum() {
     let r = Rules { expected_votes: 2, allow_downscale: true, wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4]));
@@ -551,7 +551,7 @@ fn a_node_that_has_left_is_expected_again_once_it_is_back() {
 
 /// Otherwise three of seven nodes would give it quorum while the other four continue.
 #[test]
-fn a_node_that_was_paused_does_not_decide_who_is_expected() {
+fn paused_node_does_not_determine_expected_nodes() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(7) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4, 5, 6, 7]));
@@ -571,7 +571,7 @@ fn a_node_that_was_paused_does_not_decide_who_is_expected() {
 
 /// An operator confirmed that these nodes were down. One of the running nodes is lost when they join.
 #[test]
-fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
+fn nodes_joining_after_cancelled_wait_become_expected() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(6) };
     let mut all = counters(&r);
     assert!(!together(&mut all, &[1, 2, 3, 4]));
@@ -586,7 +586,7 @@ fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
 
 /// A node partitioned together with newly started nodes must not outvote the others, which expect neither.
 #[test]
-fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
+fn unexpected_nodes_do_not_make_a_partition_quorate() {
     let mut all = downscaling();
     let rules = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(5) };
     assert_eq!(leave(&mut all, &[1, 2, 3, 4, 5], 5), [true, true]);
@@ -605,7 +605,7 @@ fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
 }
 
 #[test]
-fn two_of_the_last_men_that_part_do_not_both_find_others() {
+fn split_last_men_do_not_both_regain_quorum() {
     let window = Some(Duration::from_secs(1));
     let r = Rules { last_man_standing: window, wait_for_all: true, ..rules(5) };
     let mut all = counters(&r);
@@ -625,7 +625,7 @@ fn with_arbiter() -> Rules {
 }
 
 #[test]
-fn one_of_two_nodes_goes_on_with_the_vote_of_a_node_that_only_votes() {
+fn one_of_two_nodes_is_quorate_with_vote_only_node() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2]), "it is not needed as long as both are there");
     assert!(together(&mut all, &[1, 2, 3]) && together(&mut all, &[1, 3]));
@@ -636,7 +636,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_node_that_only_votes() {
 
 /// The node may have been fenced, and the other may have continued since.
 #[test]
-fn a_node_that_has_just_started_does_not_go_on_with_one_that_only_votes() {
+fn new_node_is_not_quorate_with_vote_only_node() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2, 3]) && together(&mut all, &[1, 3]));
     all.insert(2, Votequorum::new(Rules { me: NodeId(2), ..with_arbiter() }));
@@ -647,7 +647,7 @@ fn a_node_that_has_just_started_does_not_go_on_with_one_that_only_votes() {
 }
 
 #[test]
-fn whether_a_node_only_votes_changes_while_enough_others_know_what_was_done() {
+fn changing_votes_only_needs_enough_full_members() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(all[&1].may_adopt(&rules(3)), Ok(()));
@@ -661,7 +661,7 @@ fn whether_a_node_only_votes_changes_while_enough_others_know_what_was_done() {
 
 /// Node 5 is vote-only, as node 4 was until now.
 #[test]
-fn a_node_that_only_voted_does_not_go_on_before_it_knows_what_the_others_did() {
+fn former_vote_only_node_waits_until_caught_up() {
     let only = |voters: &[u32]| Rules { votes_only: ids(voters).into_iter().collect(), ..rules(5) };
     let mut all = counters(&only(&[4, 5]));
     assert!(together(&mut all, &[1, 2, 3, 4, 5]));

@@ -6,7 +6,7 @@ use membership_base::{Instant, NodeId, PROTOCOL};
 use membership_quorum::{Control, Rules, Votequorum};
 
 #[test]
-fn vote_counters_tell_each_other_the_same_as_in_earlier_releases() {
+fn quorum_messages_match_earlier_releases() {
     let controls = [
         Control::ExpectedVotes(3),
         Control::CancelWaitForAll,

@@ -299,7 +299,7 @@ fn compare(members: &[(Process, Vec<Told>)]) {
 }
 
 #[test]
-fn members_that_stay_together_are_told_the_same() {
+fn transitional_members_deliver_the_same_messages() {
     for seed in 0..300 {
         let mut world = World::new(seed);
         let mut ended = Vec::new();
@@ -450,7 +450,7 @@ fn members_with_different_configurations_agree_on_whether_to_wait() {
 }
 
 #[test]
-fn an_operator_ends_the_wait_of_all_members_at_any_moment() {
+fn operator_can_cancel_the_wait_at_any_time() {
     for steps in 0..40 {
         let mut world = World::new(4);
         world.stop(&[1, 2, 3, 4, 5]);
@@ -525,7 +525,7 @@ fn views(rules: &Rules, nodes: &[u32], hosts: &[u32], first: Option<Input>) -> V
 }
 
 #[test]
-fn daemons_are_outnumbered_if_a_majority_could_go_on_without_them() {
+fn daemons_are_outnumbered_by_an_absent_majority() {
     let outnumbered = |rules: &Rules, nodes: &[u32], hosts: &[u32]| {
         views(rules, nodes, hosts, Some(Input::Unblocked)).last().unwrap().outnumbered
     };
@@ -544,7 +544,7 @@ fn daemons_are_outnumbered_if_a_majority_could_go_on_without_them() {
 }
 
 #[test]
-fn what_only_a_minority_has_received_is_not_delivered_with_quorum() {
+fn minority_only_payload_is_not_delivered_in_quorate_view() {
     let mut world = World::new(8);
     world.settle();
     let alone = *world.members.keys().next().unwrap();
@@ -589,7 +589,7 @@ fn sole(rules: &Rules, nodes: &[u32]) -> Vec<bool> {
 
 /// A partitioned node may keep its vote and then keeps feeding its watchdog.
 #[test]
-fn the_vote_of_corosync_qdevice_does_not_prove_that_nobody_else_has_quorum() {
+fn corosync_qdevice_vote_does_not_imply_sole_quorum() {
     let with = |votes: u32| Rules {
         expected_votes: NODES + votes,
         device: Some(Device { votes, timeout: Duration::ZERO, settings: 0, may_linger: false }),
@@ -604,7 +604,7 @@ fn the_vote_of_corosync_qdevice_does_not_prove_that_nobody_else_has_quorum() {
 }
 
 #[test]
-fn quorum_by_a_node_that_only_votes_proves_that_nobody_else_has_it() {
+fn vote_only_node_implies_sole_quorum() {
     let with_voter = Rules { votes_only: [NodeId(5)].into(), ..rules(NodeId(1)) };
     assert_eq!(sole(&with_voter, &[1, 2]), [true, false, true]);
     assert_eq!(sole(&rules(NodeId(1)), &[1, 2]), [false; 3], "an operator has given it");

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_used_again_only_when_no_frame_is_left_in_it() {
+    fn block_is_reused_only_when_unreferenced() {
         let mut arena = Arena::default();
         let mut frame = |fill: u8| {
             let room = arena.room(1000);

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bit_counts_and_so_does_its_place() {
+    fn digest_depends_on_every_bit_and_its_position() {
         for version in [10, 11] {
             let with = |bit: usize| {
                 let mut body = vec![0; 77];

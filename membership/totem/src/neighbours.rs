@@ -58,7 +58,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn everybody_is_watched_by_four_others_and_watches_them(members in memberships()) {
+        fn each_member_has_four_mutual_neighbours(members in memberships()) {
             for node in &members {
                 let watched = neighbours(&members, *node);
                 prop_assert_eq!(watched.len(), NEIGHBOURS.min(members.len() - 1));
@@ -69,7 +69,7 @@ mod tests {
         }
 
         #[test]
-        fn three_losses_do_not_divide_the_rest(
+        fn graph_stays_connected_after_three_losses(
             members in memberships(),
             lost in proptest::collection::vec(0usize..200, 0..NEIGHBOURS),
         ) {

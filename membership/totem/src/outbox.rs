@@ -229,21 +229,21 @@ mod tests {
     }
 
     #[test]
-    fn small_ones_share_a_frame() {
+    fn small_messages_share_a_frame() {
         let mut outbox = Outbox::new(1 << 20);
         (0..100).for_each(|i| outbox.push(vec![i; 64], false).unwrap());
         assert_eq!(pump(&mut outbox, 1300).1, 6);
     }
 
     #[test]
-    fn a_full_queue_gives_back_but_an_empty_one_takes_any() {
+    fn full_queue_rejects_but_empty_queue_accepts_any_size() {
         let mut outbox = Outbox::new(100);
         outbox.push(vec![0; 1000], true).unwrap();
         assert_eq!(outbox.push(vec![1], false), Err(vec![1]));
     }
 
     #[test]
-    fn restart_sends_all_again_and_the_assembler_forgets() {
+    fn restart_resends_and_clears_partial_messages() {
         let mut outbox = Outbox::new(1 << 20);
         let message: Vec<u8> = (0..3000u32).map(|i| i.to_le_bytes()[0]).collect();
         outbox.push(message.clone(), true).unwrap();

@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn opens_what_it_sealed_once_only() {
+    fn round_trips_and_rejects_replays() {
         let keys = ring_of(&[7; 128]);
         let mut sealer = sealer(&keys, 5);
         let answer = sealer.seal(&keys, HERE.0, 0, &[b"answer"]);
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_for_another_node_or_link_is_refused() {
+    fn rejects_misdirected_datagrams() {
         for keys in [ring_of(&[7; 128]), Keyring::new("alpha", None)] {
             let bytes = sealed(&keys, 5, NodeId(2), b"token");
             let h = keys.peek(&bytes).unwrap();
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn another_incarnation_is_opened_but_not_proven_whichever_is_larger() {
+    fn unknown_incarnation_opens_as_unproven() {
         let keys = ring_of(&[7; 128]);
         let known = keys.peek(&sealed(&keys, 5, ALL, b"answer")).unwrap();
         for incarnation in [4, 6] {
@@ -485,7 +485,7 @@ mod tests {
 
     /// A virtual machine resumed from a memory snapshot repeats its counters.
     #[test]
-    fn a_repeated_nonce_gives_away_neither_content_nor_key_stream() {
+    fn nonce_reuse_leaks_neither_plaintext_nor_key_stream() {
         let keys = ring_of(&[7; 128]);
         let one = sealed(&keys, 5, ALL, b"attack at dawn!!");
         let two = sealed(&keys, 5, ALL, b"attack at dusk!!");
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_remembers_thousands_and_forgets_the_rest() {
+    fn replay_window_covers_thousands_of_counters() {
         let mut window = Window::new();
         for counter in [1, 3, 2, 4000, 100, 9000] {
             assert!(window.is_fresh(counter), "{counter}");

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_is_that_of_the_order_however_it_arrives_and_whatever_is_released() {
+    fn digest_is_independent_of_arrival_order_and_release() {
         let (mut one, mut two, mut other) = (ring(), ring(), ring());
         for seq in [1, 2, 3, 4] {
             one.insert(data(seq, b"x"));

@@ -635,7 +635,7 @@ mod tests {
 
         /// Any input is either rejected or round-trips exactly.
         #[test]
-        fn what_is_read_is_written_the_same(
+        fn decoded_frames_reencode_identically(
             kind in 0u8..15,
             mut bytes in proptest::collection::vec(prop_oneof![3 => 0u8..3, 1 => 0u8..=255], 0..120),
         ) {
@@ -747,7 +747,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_could_overflow_is_not_a_frame() {
+    fn rejects_counters_that_could_overflow() {
         let ring = |seq| Frame::Wake(RingId { seq, rep: NodeId(1) });
         assert_eq!(Frame::decode(&ring(COUNT_MAX).encode()), Ok(ring(COUNT_MAX)));
         for seq in [COUNT_MAX + 1, u64::MAX] {
@@ -756,7 +756,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrapped_message_survives() {
+    fn wrapped_message_round_trips() {
         let data = Data {
             ring: RingId { seq: 5, rep: NodeId(1) },
             seq: 9,

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_the_local_node_by_word_name_or_address() {
+    fn finds_local_node_by_option_hostname_or_address() {
         let by_word = config(&[("a", "203.0.113.251"), ("b", "203.0.113.252")]);
         assert_eq!(find_local(&by_word, Some("b")).unwrap(), NodeId(2));
         assert_eq!(find_local(&by_word, Some("203.0.113.251")).unwrap(), NodeId(1));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_found_keeps_its_place_unless_it_has_changed() {
+    fn unresolvable_name_keeps_address_unless_changed() {
         let old = config(&[("a", "127.0.0.1"), ("b", "b.invalid"), ("c", "c.invalid")]);
         let new = config(&[("a", "127.0.0.1"), ("b", "b.invalid"), ("c", "d.invalid")]);
         let place = |text: &str| text.parse::<SocketAddr>().unwrap();

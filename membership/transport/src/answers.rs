@@ -134,7 +134,7 @@ mod tests {
     const PORTS: [u8; 8] = [0x15, 0x1d, 0x15, 0x1e, 0, 8, 0, 0];
 
     #[test]
-    fn an_answer_names_the_datagram() {
+    fn icmp_reply_identifies_original_datagram() {
         let (we, they) = ([10, 0, 0, 1], [10, 0, 0, 2]);
         let packet = |code, protocol| {
             let answer = [3, code, 0, 0, 0, 0, 0, 0];
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_says_that_nobody_listens() {
+    fn receives_port_unreachable() {
         let answers = Answers::open();
         if answers.sockets.is_empty() {
             return; // Raw sockets need CAP_NET_RAW.

@@ -168,7 +168,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_made_key_is_secret_random_and_never_overwritten() {
+    fn generated_key_is_private_random_and_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let (a, b) = (dir.path().join("a"), dir.path().join("b"));
         keygen(&a).unwrap();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn doubtful_key_files_are_refused() {
+    fn rejects_insecure_key_files() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         assert!(matches!(load_key(&path), Err(KeyError::Missing(_))));

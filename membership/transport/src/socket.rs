@@ -402,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_datagram_that_is_sent_whole_arrives_and_one_that_is_too_large_does_not() {
+    fn unfragmented_send_drops_oversized_datagrams() {
         let local: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let (sender, mut receiver) =
             (LinkSocket::bind(0, local).unwrap(), LinkSocket::bind(0, local).unwrap());
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_train_leaves_while_the_next_one_is_filled() {
+    fn full_train_is_sent_before_flush() {
         let local: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let mut sender = LinkSocket::bind(0, local).unwrap();
         let mut receivers = [(); 2].map(|()| LinkSocket::bind(0, local).unwrap());
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_arrives_cut_as_it_was() {
+    fn datagram_boundaries_are_preserved() {
         for trains in [true, false] {
             let local: SocketAddr = "127.0.0.1:0".parse().unwrap();
             let sender = LinkSocket::bind(0, local).unwrap();

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn survives_and_grows() {
+    fn state_persists_and_incarnation_increases() {
         let dir = tempfile::tempdir().unwrap();
         let inner = dir.path().join("deep");
         assert_eq!(load(&inner), Saved::default());
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_configuration_ranks_below_the_one_in_force() {
+    fn old_configuration_ranks_below_effective_one() {
         let returned = Saved { generation: 100, configuration: 1, ..Saved::default() };
         assert_eq!(returned.confirm(300, true).generation, 300);
         assert_eq!(returned.confirm(300, false).generation, 100);

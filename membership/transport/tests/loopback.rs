@@ -81,7 +81,7 @@ impl End {
 }
 
 #[test]
-fn three_form_a_ring_agree_on_the_order_and_go_on_without_one() {
+fn three_nodes_agree_on_order_and_survive_one_loss() {
     let ends: Vec<End> = (1..=3).map(|me| start(35_405, 3, me)).collect();
     for end in &ends {
         assert!(end.view_of(&[1, 2, 3]).quorate);
@@ -134,7 +134,7 @@ fn three_form_a_ring_agree_on_the_order_and_go_on_without_one() {
 }
 
 #[test]
-fn busy_is_told_and_so_is_its_end() {
+fn reports_busy_and_then_ready() {
     let end = start(35_406, 2, 1);
     end.view_of(&[1]);
     // A single-node ring accepts everything immediately, so submit faster than the thread can read.
@@ -157,7 +157,7 @@ fn busy_is_told_and_so_is_its_end() {
 }
 
 #[test]
-fn a_new_verdict_on_quorum_is_a_new_view() {
+fn quorum_change_produces_new_view() {
     let end = start(35_407, 3, 1);
     let first = end.view_of(&[1]);
     assert!(!first.quorate);
@@ -168,7 +168,7 @@ fn a_new_verdict_on_quorum_is_a_new_view() {
 }
 
 #[test]
-fn without_a_key_it_does_not_start_unless_encryption_is_off_in_words() {
+fn requires_key_unless_encryption_is_disabled() {
     let state = tempfile::tempdir().unwrap();
     let missing = format!("keyfile: {}", state.path().join("none").display());
     let start = |extra: &str| {
@@ -206,7 +206,7 @@ fn without_real_time_priority_the_ring_has_the_configured_one() {
 }
 
 #[test]
-fn a_node_whose_main_loop_does_not_answer_is_lost_until_it_does() {
+fn node_is_lost_while_main_loop_hangs() {
     let limit = Duration::from_secs(2);
     let pulse = Pulse::new(limit);
     let ends = [start(35_435, 2, 1), start_with(35_435, 2, 2, Some(pulse.clone()))];
@@ -261,7 +261,7 @@ fn reload(end: &End, request: Reload) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn a_running_ring_gets_another_configuration_and_another_node() {
+fn running_ring_reloads_configuration_and_adds_node() {
     let port = 35_450;
     let folder = tempfile::tempdir().unwrap();
     let key = |me: u32| folder.path().join(format!("authkey{me}"));

@@ -282,7 +282,7 @@ mod tests {
     use super::common_name_in;
 
     #[test]
-    fn the_common_name_is_found_only_where_it_belongs() {
+    fn common_name_is_read_only_from_its_attribute() {
         let attribute = |kind: u8, text: &[u8]| {
             let length = u8::try_from(text.len()).expect("a short text");
             let inner = [&[6, 3, 0x55, 4, kind, 12, length][..], text].concat();

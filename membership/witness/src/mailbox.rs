@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_latest_mail_of_each_kind_waits() {
+    async fn queues_only_latest_message_of_each_kind() {
         let (sender, mut receiver) = channel();
         let ring = |seq| RingId { node: NodeId(1), seq };
         for seq in 1..=1000 {

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_understood() {
+    fn parses_requests() {
         let ask = |line| parse(line, oneshot::channel().0);
         let question = ask("list verbose cluster \"a \\\"b\\\" \\\\\" \n").expect("a request");
         assert_eq!((question.command.as_str(), question.verbose), ("list", true));

@@ -126,7 +126,7 @@ fn a_single_message_arrives_while_the_server_sleeps() {
 }
 
 #[test]
-fn it_does_not_overtake_what_the_server_has_yet_to_handle() {
+fn fast_path_does_not_overtake_queued_events() {
     let mut fixture = Fixture::new(1);
     fixture.server.sender.send(Incoming::Room);
     assert!(!fixture.passes(b"hello"));
@@ -136,7 +136,7 @@ fn it_does_not_overtake_what_the_server_has_yet_to_handle() {
 }
 
 #[test]
-fn a_program_that_does_not_read_is_left_to_the_server() {
+fn fast_path_leaves_lagging_client_to_server() {
     let mut fixture = Fixture::new(1);
     let text = vec![7; SINGLE_MAX];
     let passed = (0..1000).take_while(|_| fixture.passes(&text)).count();
@@ -147,7 +147,7 @@ fn a_program_that_does_not_read_is_left_to_the_server() {
 }
 
 #[test]
-fn many_receivers_are_left_to_the_server() {
+fn fast_path_is_skipped_for_many_receivers() {
     let most = i32::try_from(RECEIVERS_MAX).unwrap();
     assert!(Fixture::new(most).passes(b"hello"));
     assert!(!Fixture::new(most + 1).passes(b"hello"));
@@ -167,7 +167,7 @@ fn a_stream_pauses_longer_while_other_nodes_send() {
 }
 
 #[test]
-fn a_process_hears_of_a_lost_node_from_all_its_groups_first() {
+fn group_events_precede_quorum_event_on_node_loss() {
     let (mut fixture, now) = (Fixture::new(1), Instant::now());
     fixture.join(1, Name::try_from(b"second".to_vec()).unwrap());
     fixture.track_quorum(1);
@@ -192,7 +192,7 @@ fn quorum_waits_neither_for_other_processes_nor_for_connections_without_a_group(
 }
 
 #[test]
-fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
+fn held_quorum_event_is_released_after_timeout() {
     let (mut fixture, before) = (Fixture::new(1), Instant::now());
     fixture.track_quorum(1);
     fixture.lose_a_node();
@@ -203,7 +203,7 @@ fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
 }
 
 #[test]
-fn a_node_that_is_back_before_the_verdict_on_its_loss_has_left_and_joined() {
+fn early_rejoin_is_reported_as_leave_and_join() {
     for has_verdict in [false, true] {
         let mut fixture = Fixture::new(0);
         fixture.track_quorum(1);

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loss_rises_with_each_missing_answer_and_is_forgotten() {
+    fn loss_rate_rises_and_decays() {
         let mut quality = Quality::default();
         quality.note(Some(Duration::from_millis(2)));
         assert_eq!((quality.latency, quality.lost_per_mille), (Some(Duration::from_millis(2)), 0));

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_size_that_arrives_is_found() {
+    fn discovers_path_mtu() {
         for limit in [DATAGRAM_MIN, 1000, 1422, 1471] {
             let (mut path, mut now) = (PathSize::default(), Instant(1));
             assert_eq!((path.known(MOST), path.usable(MOST)), (None, DATAGRAM_MIN));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_that_takes_less_or_more_is_noticed() {
+    fn detects_path_mtu_changes() {
         let (mut path, mut now) = (PathSize::default(), Instant(1));
         search(&mut path, &mut now, MOST);
         path.doubt(now, MOST);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_datagram_says_nothing_about_its_size() {
+    fn single_loss_does_not_lower_path_mtu() {
         let (mut path, mut now) = (PathSize::default(), Instant(1));
         search(&mut path, &mut now, MOST);
         path.doubt(now, MOST);

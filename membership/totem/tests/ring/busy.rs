@@ -52,7 +52,7 @@ fn nodes_that_are_paused_one_after_the_other_form_one_ring() {
 /// would wait for its own commit token. In some runs, only other nodes detected the loss of node 5 before the
 /// pause.
 #[test]
-fn a_representative_that_was_paused_too_long_notices_that_the_others_went_on() {
+fn paused_representative_detects_its_eviction() {
     for seed in 0..25 {
         let mut world = formed(seed, 9);
         world.run_for(ms(500 + 17 * seed));

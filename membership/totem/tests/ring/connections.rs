@@ -24,7 +24,7 @@ fn half_broken_connections_settle() {
 /// Nodes back off after failures. Two that only answered during their own attempts could miss each other
 /// forever.
 #[test]
-fn a_node_answers_a_join_while_it_waits_with_its_own() {
+fn node_answers_joins_during_backoff() {
     for seed in 0..20 {
         let mut world = formed(seed, 2);
         world.partition(&[NodeId(1)], &[NodeId(2)]);
@@ -45,7 +45,7 @@ fn a_node_answers_a_join_while_it_waits_with_its_own() {
 
 /// The two nodes declare each other failed at the same time, and the others may side with either.
 #[test]
-fn two_nodes_that_do_not_hear_each_other_do_not_divide_the_others() {
+fn broken_link_between_two_nodes_does_not_split_the_rest() {
     for seed in 0..10 {
         let mut world = formed(seed, 9);
         world.run_for(ms(500 + 13 * seed));
@@ -64,7 +64,7 @@ fn two_nodes_that_do_not_hear_each_other_do_not_divide_the_others() {
 
 /// The others receive from the node normally, so evicting it takes one or two consensus rounds.
 #[test]
-fn a_node_that_cannot_hear_is_left_out() {
+fn node_that_cannot_receive_is_evicted() {
     for seed in 0..20 {
         let mut world = formed(14 + seed, 3);
         world.run_for(ms(500 + 13 * seed));
@@ -111,7 +111,7 @@ fn mute(world: &mut World, node: NodeId) {
 }
 
 #[test]
-fn a_deaf_node_takes_nobody_with_it() {
+fn receive_failure_evicts_only_that_node() {
     for seed in 0..30 {
         for count in [3, 5, 9] {
             only_one_is_left_out(seed, count, deafen);
@@ -120,7 +120,7 @@ fn a_deaf_node_takes_nobody_with_it() {
 }
 
 #[test]
-fn a_mute_node_takes_nobody_with_it() {
+fn send_failure_evicts_only_that_node() {
     for seed in 0..30 {
         for count in [3, 5, 9] {
             only_one_is_left_out(seed, count, mute);
@@ -131,7 +131,7 @@ fn a_mute_node_takes_nobody_with_it() {
 /// The node sees that the others formed a ring without it. It only learns that it lost quorum once it forms
 /// its own.
 #[test]
-fn a_mute_node_soon_has_a_ring_of_its_own() {
+fn node_that_cannot_send_soon_forms_its_own_ring() {
     for seed in 0..10 {
         for node in [NodeId(1), NodeId(5)] {
             let mut world = formed(seed, 9);
@@ -146,7 +146,7 @@ fn a_mute_node_soon_has_a_ring_of_its_own() {
 /// Known weakness: such a node may be evicted, reappear immediately and join with a stale list of failed
 /// nodes. In about one run in 400 the others accept that list and split briefly.
 #[test]
-fn a_node_that_loses_a_third_hardly_ever_takes_others_with_it() {
+fn lossy_node_rarely_splits_the_others() {
     let runs = (0..200).flat_map(|seed| [(seed, 3), (seed, 5)]);
     let parted = runs.filter(|(seed, count)| {
         !others_stay_together(*seed, *count, |world, node| {

@@ -25,7 +25,7 @@ fn deny(world: &mut World, time_ms: u64) {
 }
 
 #[test]
-fn a_daemon_that_ends_and_is_not_started_again_is_reported_once() {
+fn daemon_exit_without_restart_is_reported_once() {
     let mut world = formed();
     world.crash(TWO);
     deny(&mut world, 1900);
@@ -40,7 +40,7 @@ fn a_daemon_that_ends_and_is_not_started_again_is_reported_once() {
 }
 
 #[test]
-fn a_daemon_that_is_started_again_in_time_is_not_reported() {
+fn timely_daemon_restart_is_not_reported() {
     let mut world = formed();
     world.crash(TWO);
     deny(&mut world, 1500);
@@ -50,7 +50,7 @@ fn a_daemon_that_is_started_again_in_time_is_not_reported() {
 }
 
 #[test]
-fn forged_answers_do_no_harm_to_a_node_that_is_heard_nor_to_one_that_falls_silent_later() {
+fn forged_port_unreachable_is_harmless_even_before_a_later_failure() {
     let mut world = formed();
     deny(&mut world, 5000);
     assert!(world.is_one_ring(&[ONE, TWO, NodeId(3)]));

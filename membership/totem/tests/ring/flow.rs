@@ -8,7 +8,7 @@ use membership_totem::Guarantee;
 use crate::world::{Entry, World, ms};
 
 #[test]
-fn a_member_gets_its_turn_while_two_others_always_have_something_to_send() {
+fn two_busy_senders_do_not_starve_a_third() {
     let mut world = World::new(1, 5);
     world.start_all();
     let all = world.up();
@@ -82,7 +82,7 @@ fn a_lost_message_is_sent_again_soon_even_if_a_lost_token_is_not() {
 
 /// Models the load after a membership change, when every node sends a little.
 #[test]
-fn the_token_of_a_large_ring_is_sent_once_and_rests_between_rotations() {
+fn large_ring_holds_token_without_retransmitting() {
     let mut world = World::new(4, 32);
     world.start_all();
     let all = world.up();

@@ -8,7 +8,7 @@ use crate::{formed, ids};
 
 /// Replays datagrams captured while a node's clock was far ahead, after the clock was corrected.
 #[test]
-fn captured_datagrams_of_a_high_incarnation_lock_nobody_out() {
+fn replayed_high_incarnation_does_not_lock_out_node() {
     let mut world = World::new(17, 3);
     world.encrypted = true;
     world.nodes.get_mut(&NodeId(3)).unwrap().next_incarnation = Some(1 << 60);
@@ -44,7 +44,7 @@ fn captured_datagrams_of_a_high_incarnation_lock_nobody_out() {
 
 /// Without encryption, any host can send this.
 #[test]
-fn a_spoofed_ring_number_is_not_believed() {
+fn rejects_spoofed_ring_number() {
     let mut world = formed(18, 3);
     for seq in [u64::MAX, 1 << 62, 1 << 50] {
         let before = world.view(NodeId(1)).unwrap().ring.seq;
@@ -62,7 +62,7 @@ fn a_spoofed_ring_number_is_not_believed() {
 
 proptest::proptest! {
     #[test]
-    fn no_bytes_can_crash_the_machine(bytes in proptest::collection::vec(0u8..=255, 0..300)) {
+    fn arbitrary_datagrams_never_panic(bytes in proptest::collection::vec(0u8..=255, 0..300)) {
         let nodes = vec![
             NodeLinks { node: NodeId(1), links: vec![0] },
             NodeLinks { node: NodeId(2), links: vec![0] },

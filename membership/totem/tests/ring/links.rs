@@ -9,7 +9,7 @@ use crate::world::{Entry, World, ms};
 /// A route starts dropping large datagrams: heartbeats pass but messages do not. Frames already sent cannot
 /// shrink, but later ones do.
 #[test]
-fn a_node_that_gets_no_large_datagrams_is_left_out_until_smaller_ones_are_sent() {
+fn mtu_black_hole_evicts_node_until_datagrams_shrink() {
     let mut world = World::new(15, 3);
     world.tune = |s| s.timing.token = ms(1000);
     world.start_all();
@@ -42,7 +42,7 @@ fn large_messages_arrive(world: &mut World) {
 }
 
 #[test]
-fn messages_fit_the_network_from_the_beginning() {
+fn messages_respect_path_mtu_from_the_start() {
     let mut world = World::new(16, 3);
     world.black_hole = Some((NodeId(3), 1000));
     world.start_all();
@@ -77,7 +77,7 @@ fn a_link_may_fail_without_a_new_view() {
 
 /// Of three links, two work.
 #[test]
-fn links_share_the_work_as_configured() {
+fn traffic_follows_link_mode() {
     let cases: [(LinkMode, [bool; 3]); 3] = [
         (LinkMode::Passive, [false, false, true]),
         (LinkMode::Active, [true, false, true]),
@@ -116,7 +116,7 @@ fn links_share_the_work_as_configured() {
 
 /// With the same priority, the first link carries everything unless it is much worse.
 #[test]
-fn a_link_that_loses_much_is_left_for_a_good_one() {
+fn fails_over_from_lossy_link() {
     for (priority, expected) in [(1, [false, true]), (9, [true, false])] {
         let mut world = World::new(37, 3);
         world.links = 2;

@@ -69,7 +69,7 @@ fn three_nodes_form_one_ring_quickly_and_as_the_first_view() {
 }
 
 #[test]
-fn a_node_without_peers_waits_a_moment_and_goes_on_alone() {
+fn node_without_peers_forms_ring_after_start_timeout() {
     let mut world = World::new(3, 3);
     world.start(NodeId(2));
     assert!(world.run_until(ms(200), |w| w.is_one_ring(&[NodeId(2)])));
@@ -80,7 +80,7 @@ fn a_node_without_peers_waits_a_moment_and_goes_on_alone() {
 }
 
 #[test]
-fn lost_node_is_out_within_half_a_second() {
+fn lost_node_is_evicted_within_half_a_second() {
     for seed in 0..100 {
         let mut world = formed(seed, 3);
         let settle = world.rng.between(ms(300), ms(2000));
@@ -97,7 +97,7 @@ fn lost_node_is_out_within_half_a_second() {
 }
 
 #[test]
-fn many_nodes_lose_one_as_fast_as_three_do() {
+fn large_ring_evicts_as_fast_as_small_ring() {
     for count in [6, 9, 16, 32, 64] {
         let mut world = World::new(u64::from(count), count);
         world.start_all();
@@ -121,7 +121,7 @@ fn many_nodes_lose_one_as_fast_as_three_do() {
 /// The lost node's neighbours notice first and restart without it. The others restart with it and declare it
 /// lost later.
 #[test]
-fn many_nodes_that_start_lose_one_before_they_have_a_ring() {
+fn large_cluster_survives_node_loss_during_startup() {
     for seed in 0..10 {
         let mut world = World::new(seed, 9);
         world.delay = (ms(1), ms(2));
@@ -157,17 +157,17 @@ fn check_cost_of_watching(counts: &[u32]) {
 }
 
 #[test]
-fn a_node_pays_the_same_for_watching_in_a_ring_of_64() {
+fn heartbeat_cost_is_constant_with_64_nodes() {
     check_cost_of_watching(&[16, 64]);
 }
 
 #[test]
-fn a_node_pays_the_same_for_watching_in_a_ring_of_128() {
+fn heartbeat_cost_is_constant_with_128_nodes() {
     check_cost_of_watching(&[128]);
 }
 
 #[test]
-fn a_leaving_node_is_out_at_once() {
+fn leaving_node_is_removed_immediately() {
     let mut world = formed(5, 3);
     world.run_for(ms(500));
     world.leave(NodeId(2));
@@ -179,7 +179,7 @@ fn a_leaving_node_is_out_at_once() {
 /// The new node will be the representative but cannot reach all members yet. Once the token stops for one
 /// member, it has stopped for all.
 #[test]
-fn the_members_take_in_a_node_with_a_lower_id_together() {
+fn members_admit_a_lower_id_node_together() {
     for seed in 0..10 {
         let mut world = World::new(seed, 12);
         let members = ids(2..=12);
@@ -214,7 +214,7 @@ fn a_restart_between_two_heartbeats_is_noticed() {
 }
 
 #[test]
-fn nobody_is_evicted_on_a_bad_network() {
+fn bad_network_causes_no_evictions() {
     for seed in 0..20 {
         let mut world = formed(seed, 3);
         world.loss_per_mille = 200;
@@ -280,7 +280,7 @@ fn large_messages_arrive_whole() {
 }
 
 #[test]
-fn a_full_backlog_refuses_and_says_so() {
+fn full_backlog_rejects_submissions() {
     let mut world = World::new(1, 2);
     world.tune = |s| s.backlog = 10_000;
     world.start(NodeId(1));
@@ -293,7 +293,7 @@ fn a_full_backlog_refuses_and_says_so() {
 }
 
 #[test]
-fn a_node_that_the_others_left_out_during_its_pause_returns_in_a_new_view() {
+fn node_evicted_during_pause_rejoins_in_new_view() {
     for length in [400, 600, 2000] {
         let mut world = formed(11, 3);
         world.run_for(ms(500));
@@ -313,7 +313,7 @@ fn a_node_that_the_others_left_out_during_its_pause_returns_in_a_new_view() {
 /// The paused node receives a join that declares it failed, so both start alone. Datagrams between two nodes
 /// usually stay in order.
 #[test]
-fn two_nodes_without_the_others_are_one_ring_soon_after_a_pause() {
+fn two_remaining_nodes_merge_soon_after_a_pause() {
     for (seed, count) in (0..10).flat_map(|seed| [(seed, 3), (seed, 9)]) {
         let mut world = World::new(seed, count);
         world.arrives_late = true;
@@ -337,7 +337,7 @@ fn two_nodes_without_the_others_are_one_ring_soon_after_a_pause() {
 
 /// Pauses one node, or all.
 #[test]
-fn a_pause_that_nobody_has_acted_on_disturbs_nobody() {
+fn undetected_pause_keeps_the_ring() {
     for (seed, count) in (0..30).flat_map(|seed| [(seed, 3), (seed, 9)]) {
         for all_pause in [false, true] {
             let mut world = formed(seed, count);
@@ -371,7 +371,7 @@ fn time_without(world: &mut World, node: NodeId) -> Duration {
 }
 
 #[test]
-fn only_repeated_pauses_make_the_others_patient() {
+fn only_repeated_pauses_raise_suspicion_timeout() {
     let mut world = formed(12, 3);
     let after = |world: &mut World, pauses: u32| {
         for _ in 0..pauses {
@@ -390,7 +390,7 @@ fn only_repeated_pauses_make_the_others_patient() {
 
 /// The node's clock was set back and its persistent state was lost.
 #[test]
-fn a_node_with_a_lower_incarnation_gets_in_once_the_other_one_is_silent() {
+fn lower_incarnation_joins_once_previous_is_silent() {
     let mut world = World::new(16, 3);
     world.nodes.get_mut(&NodeId(3)).unwrap().next_incarnation = Some(1000);
     world.start_all();

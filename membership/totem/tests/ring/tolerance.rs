@@ -76,7 +76,7 @@ fn pauses_may_overlap() {
 
 /// Watchdogs rely on this.
 #[test]
-fn pauses_do_not_keep_a_node_from_noticing_that_it_is_cut_off() {
+fn pauses_do_not_prevent_partition_detection() {
     let mut world = tolerant(1, 3);
     isolate(&mut world, NodeId(3));
     for _ in 0..2 {
@@ -88,7 +88,7 @@ fn pauses_do_not_keep_a_node_from_noticing_that_it_is_cut_off() {
 }
 
 #[test]
-fn a_lost_member_is_out_after_the_token_timeout() {
+fn lost_member_is_evicted_after_token_timeout() {
     for count in SIZES {
         let (mut world, rest) = (tolerant(1, count), ids(1..=count - 1));
         world.crash(NodeId(count));
@@ -98,7 +98,7 @@ fn a_lost_member_is_out_after_the_token_timeout() {
 }
 
 #[test]
-fn nobody_waits_for_one_that_has_left_or_restarted() {
+fn no_wait_for_member_that_left_or_restarted() {
     let mut world = tolerant(1, 3);
     world.leave(NodeId(3));
     assert!(world.run_until(ms(100), |w| w.is_one_ring(&ids(1..=2))));
@@ -109,7 +109,7 @@ fn nobody_waits_for_one_that_has_left_or_restarted() {
 }
 
 #[test]
-fn the_ring_is_quick_again_afterwards() {
+fn fast_detection_resumes_afterwards() {
     let mut world = tolerant(1, 3);
     tell_all(&mut world, false);
     world.crash(NodeId(3));

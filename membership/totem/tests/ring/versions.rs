@@ -52,7 +52,7 @@ fn a_node_without_a_common_version_waits_outside_until_there_is_one() {
 
 /// Node 1 could be in a ring with any other node.
 #[test]
-fn a_node_joins_the_ring_and_not_who_is_kept_out_of_it() {
+fn node_prefers_ring_over_excluded_peer() {
     for seed in seeds() {
         let mut world = World::new(seed, 5);
         world.tune = |s| {
@@ -76,7 +76,7 @@ fn a_node_joins_the_ring_and_not_who_is_kept_out_of_it() {
 }
 
 #[test]
-fn of_nodes_without_a_common_version_that_start_together_the_larger_part_forms_a_ring() {
+fn larger_compatible_group_forms_ring_at_startup() {
     for seed in seeds() {
         let mut world = World::new(seed, 3);
         world.tune = |s| s.versions = Versions::new(s.me.0.min(2) as u8, s.me.0.min(2) as u8);

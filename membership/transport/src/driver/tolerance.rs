@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_token_timeout_unless_the_operator_wants_speed() {
+    fn tolerance_is_token_timeout_unless_fast_detection() {
         for (totem, ms) in [
             ("", 3000),
             ("token: 10000", 10_000),
