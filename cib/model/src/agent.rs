@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reloadable_parameter_leaves_the_restart_digest_and_a_secret_the_secure_one() {
+    fn digests_exclude_reloadable_and_secret_parameters() {
         let [restart, secure] = digests("1", "a", "s");
         assert_eq!(restart.names, ["ip", "passwd"]);
         assert_eq!(secure.names, ["passwd"]);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_cluster_adds_is_not_part_of_the_digest() {
+    fn digest_excludes_cluster_added_parameters() {
         let pair = |n: &str, v: &str| (n.to_owned(), v.to_owned());
         let own = [pair("ip", "1")];
         let all = [pair("ip", "1"), pair("pcmk_external_ip", "2"), pair("CRM_meta_clone", "0")];

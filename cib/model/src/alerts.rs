@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_for_a_recipient_goes_first() {
+    fn recipient_settings_take_precedence() {
         let meta = |id, pairs| block("meta_attributes", id, pairs);
         let params = |id, pairs| block("instance_attributes", id, pairs);
         let text = format!(

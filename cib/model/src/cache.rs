@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cib_is_read_as_if_it_were_the_first_one() {
+    fn cached_reads_match_uncached_reads() {
         const OPTION: &str = "<nvpair id=\"a\" name=\"cluster-name\" value=\"c\"/>";
         const OTHER: &str = "<nvpair id=\"a\" name=\"cluster-name\" value=\"d\"/>";
         const FORMER: &str = "<nvpair id=\"a\" name=\"is-managed-default\" value=\"false\"/>";

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_off_is_named_with_what_is_read() {
+    fn reports_truncated_durations() {
         for (text, read) in [
             ("0.5s", "0s"),
             ("1.5", "1s"),

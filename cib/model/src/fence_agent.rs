@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_tells_which_actions_there_are_and_where_they_work() {
+    fn parses_actions_and_on_target_flags() {
         let text = "<?xml version=\"1.0\" ?>\n<resource-agent name=\"fence_scsi\"><parameters>\
             <parameter name=\"action\"/><parameter name=\"plug\" obsoletes=\"port\"/>\
             </parameters><actions><action name=\"on\" on_target=\"1\" automatic=\"1\"/>\
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_not_metadata_says_nothing() {
+    fn invalid_metadata_yields_none() {
         for text in ["", "usage: x", "<resource-agent", "<resource-agent name='x'/>"] {
             assert_eq!(FenceAgent::from_metadata(text), None, "{text}");
         }

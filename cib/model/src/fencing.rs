@@ -330,7 +330,7 @@ mod tests {
     use crate::{alerts, has_rules};
 
     #[test]
-    fn options_are_told_from_what_devices_are_made_of() {
+    fn distinguishes_option_changes_from_device_changes() {
         let only = |changes: &[(&str, &str)], cib: &str| {
             let change = |(operation, path): &(&str, &str)| {
                 format!("<change operation='{operation}' path=\"{path}\"/>")
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_equal_if_written_alike_and_match_nothing_if_invalid() {
+    fn patterns_compare_by_text_and_invalid_ones_never_match() {
         let [good, bad] = ["^N", "n("].map(NamePattern::new);
         assert!(good.matches("n1") && good.matches("N1") && !good.matches("an"));
         assert!(!bad.matches("n(") && !bad.matches(""));
@@ -400,19 +400,19 @@ mod tests {
     const DELAY: &str = "name='pcmk_delay_base' value='5s'";
 
     #[test]
-    fn rules_about_nodes_decide_what_an_agent_gets_there() {
+    fn node_rules_select_agent_parameters() {
         assert_eq!(params_where(ON_A, DELAY), ["n=2", "n=1", "n=1"]);
     }
 
     #[test]
-    fn what_an_agent_gets_is_never_separated_from_the_nodes_that_it_is_for() {
+    fn agent_parameters_stay_consistent_with_targets() {
         let list = "name='pcmk_host_list' value='b'";
         assert_eq!(params_where(ON_A, list), ["n=1"; 3]);
         assert_eq!(params_where(&ON_A.replace("eq", "ne"), list), ["n=2 pcmk_host_list=b"; 3]);
     }
 
     #[test]
-    fn only_the_rules_of_devices_make_them_depend_on_attributes() {
+    fn only_device_rules_create_attribute_dependencies() {
         let has_rules = |resource: &str| {
             let location = format!(
                 "<constraints><rsc_location id='p' rsc='{resource}'><rule id='q' score='-1'>\
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_know_the_kind_of_a_node_its_cluster_and_its_site() {
+    fn rules_see_node_kind_cluster_and_site() {
         let options = "<crm_config><cluster_property_set id='o'><nvpair id='on' name='cluster-name' \
             value='east'/></cluster_property_set></crm_config>";
         let is_banned = |name: &str, value: &str| {
@@ -459,7 +459,7 @@ mod tests {
         id='m' path='/a'/></alerts></configuration><status/></cib>";
 
     #[test]
-    fn what_keeps_devices_and_alerts_leaves_them_as_they_are() {
+    fn keeps_devices_and_alerts_is_sound() {
         let mut doc = Doc::parse(CIB).unwrap();
         let now = Time::from_epoch(0);
         let read = |doc: &Doc| (fencing(doc.root(), now), alerts(doc.root(), now));

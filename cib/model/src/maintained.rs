@@ -327,7 +327,7 @@ mod tests {
 
     /// Deleting history entries, and nothing else, is how a probe is requested.
     #[test]
-    fn deleted_history_is_told_from_other_changes_of_a_node() {
+    fn distinguishes_history_deletion_from_other_node_changes() {
         let state = "/cib/status/node_state[@id='1']";
         let resource = format!("{state}/lrm[@id='1']/lrm_resources/lrm_resource[@id='db']");
         let none = MaintainedChange::default();

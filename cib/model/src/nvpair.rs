@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_pairs_apply_as_they_do_one_after_the_other() {
+    fn bulk_unpack_matches_sequential_unpack() {
         for seed in 0..200 {
             let number = |n: usize| (n * 7919 + seed * 104_729) % 1009;
             let pair = |n: usize| {

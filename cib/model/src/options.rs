@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_options_leaves_them_as_they_are() {
+    fn keeps_options_is_sound() {
         let before = Doc::parse(CIB).unwrap();
         let all: Vec<NodeId> = before.root().descendants().skip(1).map(|node| node.id()).collect();
         let values = ["dc-deadtime", "stonith-timeout", "site", "#default", "7", "b2"];

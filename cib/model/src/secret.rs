@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_known_by_their_names() {
+    fn recognizes_secret_parameter_names() {
         for name in ["passwd", "Password", "login_pswd", "api-token", "private_key", "privatekey"] {
             assert!(is_secret_name(name), "{name}");
         }

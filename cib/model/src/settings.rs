@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn options_without_effect_are_named_with_the_reason() {
+    fn reports_ignored_options_with_reason() {
         let found = of(&options(&[("cluster-ipc-limit", "9")]), None);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(found[0].starts_with("cluster-ipc-limit in the cluster options has no"));
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_force_or_says_nothing_new_is_not_mentioned() {
+    fn effective_and_default_settings_are_not_reported() {
         let set = [
             ("stonith-enabled", "false"),
             ("fencing-watchdog-timeout", "0"),
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_of_an_older_schema_is_in_force_as_long_as_the_cib_has_that() {
+    fn legacy_option_is_effective_under_its_schema() {
         let count = |schema: &str| {
             let set = options(&[("is-managed-default", "false")]);
             of(&format!("<cib validate-with='pacemaker-{schema}'>{set}</cib>"), None).len()
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_found_where_it_stands() {
+    fn finds_ignored_settings_in_every_location() {
         let cib = "<cib remote-clear-port='1234'><configuration><resources><primitive id='f' \
             class='stonith' type='fence_x'><instance_attributes id='a'><nvpair id='b' \
             name='pcmk_hostlist' value='x'/><nvpair id='c' name='pcmk_host_list' value='x'/>\
@@ -543,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_fence_agent_gets_can_depend_on_the_node() {
+    fn only_fence_agent_parameters_may_depend_on_the_node() {
         let pairs = "<nvpair id='b' name='ip' value='x'/><nvpair id='c' name='pcmk_host_map' \
                      value='a:1'/>";
         let under = |part: &str| of_device(&format!("<rule id='r'><{part} id='e'/></rule>{pairs}"));
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_cib_is_understood_by_its_place() {
+    fn fragment_is_interpreted_by_its_section() {
         let pair = "<nvpair id='x' name='cluster-ipc-limit' value='9'/>";
         assert_eq!(of(pair, Some("crm_config")).len(), 1);
         assert_eq!(of(pair, Some("resources")), [""; 0]);
@@ -574,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_is_in_a_table_twice() {
+    fn tables_have_no_duplicate_names() {
         for table in [OPTIONS, META, CLONE_META, OPERATION, FENCE_DEVICE, ALERT_META, CIB] {
             let names: BTreeSet<&str> = table.iter().map(|def| def.name).collect();
             assert_eq!(names.len(), table.len());

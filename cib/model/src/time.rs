@@ -330,7 +330,7 @@ mod tests {
     use super::Time;
 
     #[test]
-    fn the_first_and_last_years_are_read_as_they_are_written() {
+    fn boundary_years_round_trip() {
         for (text, written) in [
             ("9999990-100", "9999990-04-10 00:00:00Z"),
             ("9999999-12-31 23:59:59", "9999999-12-31 23:59:59Z"),

@@ -593,14 +593,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_a_node_that_was_removed() {
+    fn removing_a_node_deletes_all_its_entries() {
         let paths = ["/cib/configuration/nodes/node[@id='2']", "/cib/status/node_state[@id='2']"];
         assert_eq!(Update::Removed("2".into()).edits(), paths.map(deleted));
     }
 
     /// A state without `expected` would be mistaken for a node that is safely down.
     #[test]
-    fn a_lost_node_is_expected_to_run_unless_the_cib_says_that_it_is_down() {
+    fn lost_node_is_expected_up_unless_recorded_down() {
         for (known_down, said) in [(false, true), (true, false)] {
             let edits = Update::Presence(node(), Presence::Lost { known_down }).edits();
             let Edit::Merge { xml, .. } = &edits[0] else { panic!("{edits:?}") };
@@ -642,7 +642,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_locked_and_does_not_run_is_unlocked() {
+    fn unlocks_only_locked_stopped_resources() {
         let edits = Update::Unlock { node: "far".into(), resource: "db".into() }.edits();
         let [Edit::Delete { xpath }] = &edits[..] else { panic!("{edits:?}") };
         let is_unlocked = |lock: u64, operation: &str, code: i32, more: &str| {
@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attribute_has_an_id_made_of_its_name() {
+    fn attribute_id_is_derived_from_name() {
         let in_block = |utilization, value: Option<&str>| Update::Attribute {
             node: node(),
             set: None,

@@ -35,7 +35,7 @@ fn scores_saturate_and_minus_infinity_wins() {
 }
 
 #[test]
-fn durations_come_in_many_forms() {
+fn parses_duration_formats() {
     assert_eq!(parse_interval_ms(Some("10")), 10_000);
     assert_eq!(parse_interval_ms(Some("1500ms")), 1500);
     assert_eq!(parse_interval_ms(Some("PT5M")), 300_000);
@@ -46,7 +46,7 @@ fn durations_come_in_many_forms() {
 }
 
 #[test]
-fn times_are_read_by_day_of_year_too() {
+fn parses_ordinal_dates() {
     let by_date = Time::parse("2005-01-20T12:30", None).expect("a date");
     let by_day = Time::parse("2005-020T12:30", None).expect("a day of the year");
     assert_eq!(by_date.seconds, by_day.seconds);
@@ -87,7 +87,7 @@ fn options_have_defaults_and_former_names() {
 }
 
 #[test]
-fn rules_decide_by_time_and_say_when_that_changes() {
+fn date_rules_report_next_change() {
     let m = model(
         "<rsc_defaults><meta_attributes id=\"m\" score=\"2\">\
          <rule id=\"r\" score=\"0\"><date_expression id=\"d\" operation=\"lt\" end=\"2023-01-01\"/></rule>\
@@ -124,7 +124,7 @@ fn constraints_are_typed() {
 }
 
 #[test]
-fn operation_keys_are_taken_apart_from_their_end() {
+fn operation_keys_are_parsed_from_the_end() {
     assert_eq!(parse_op_key("a_b_monitor_10000"), Some(("a_b", "monitor", 10_000)));
     assert_eq!(parse_op_key("vm_migrate_to_0"), Some(("vm", "migrate_to", 0)));
     assert_eq!(parse_op_key("r_pre_notify_start_0"), Some(("r", "pre_notify_start", 0)));
@@ -132,7 +132,7 @@ fn operation_keys_are_taken_apart_from_their_end() {
 }
 
 #[test]
-fn a_cib_of_an_older_schema_is_read_in_the_words_of_the_latest() {
+fn older_schema_is_upgraded_on_read() {
     let xml = r#"<cib validate-with="pacemaker-2.10" admin_epoch="0" epoch="1" num_updates="0">
         <configuration><crm_config><cluster_property_set id="o">
         <nvpair id="o-m" name="is-managed-default" value="false"/></cluster_property_set>

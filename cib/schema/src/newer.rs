@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_addition_is_that_of_the_grammar() {
+    fn last_addition_matches_grammar() {
         let words: Vec<&str> = include_str!("cib.grammar").split_whitespace().collect();
         let added = words.windows(2).filter(|pair| pair[0] == "added");
         let last = added.filter_map(|pair| Schema::version(pair[1])).max();

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typo_is_told_from_another_name() {
+    fn distinguishes_typos_from_other_names() {
         let names = ["vip", "target-role", "monitor", "ocf:systole:vip", "b"];
         let found = |word| similar(word, names.into_iter());
         assert_eq!(found("vpi"), Some("vip"));
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_any_length_are_compared_at_once() {
+    fn long_names_are_handled_quickly() {
         let [long, other] = ["a", "b"].map(|letter| letter.repeat(1 << 20));
         // Computing this edit distance would take hours.
         assert_eq!(similar(&long, [other.as_str(), "a"].into_iter()), None);

@@ -23,7 +23,7 @@ fn cib(schema: Schema, section: &str, content: &str) -> Doc {
 }
 
 #[test]
-fn a_schema_refuses_what_was_added_after_it() {
+fn schema_rejects_later_additions() {
     for line in include_str!("additions.txt").lines() {
         let (version, rest) = line.split_once(' ').unwrap();
         let (section, content) = rest.split_once(' ').unwrap();
@@ -35,7 +35,7 @@ fn a_schema_refuses_what_was_added_after_it() {
 }
 
 #[test]
-fn only_what_a_change_adds_is_refused() {
+fn only_newly_added_constructs_are_rejected() {
     let schema = Schema::version("2.10").unwrap();
     let location = |id: &str, role: &str| {
         format!("<rsc_location id='{id}' rsc='a' node='n' score='1' role='{role}'/>")

@@ -27,7 +27,7 @@ fn upgraded(mut doc: Doc) -> String {
 }
 
 #[test]
-fn options_get_their_present_names() {
+fn legacy_options_are_renamed() {
     let options = "<nvpair id=\"a\" name=\"stonith_enabled\" value=\"false\"/>\
                    <nvpair id=\"b\" name=\"default-resource-stickiness\" value=\"100\"/>\
                    <nvpair id=\"c\" name=\"crmd-transition-delay\" value=\"2s\"/>";
@@ -57,7 +57,7 @@ fn a_master_becomes_a_promotable_clone() {
 }
 
 #[test]
-fn what_refers_to_a_dropped_resource_goes_with_it() {
+fn references_to_dropped_resources_are_removed() {
     let resources = "<primitive id=\"n\" class=\"nagios\" type=\"check_http\"/>\
                      <primitive id=\"r\" class=\"ocf\" provider=\"pacemaker\" type=\"Dummy\"/>";
     let constraints = "<rsc_location id=\"l\" rsc=\"n\" node=\"a\" score=\"1\"/>\
@@ -67,7 +67,7 @@ fn what_refers_to_a_dropped_resource_goes_with_it() {
 }
 
 #[test]
-fn what_is_left_behind_is_told() {
+fn dropped_items_are_reported() {
     let options = "<nvpair id=\"a\" name=\"remove-after-stop\" value=\"true\"/>";
     let resources = "<template id=\"t\" class=\"upstart\" type=\"x\"/>\
                      <group id=\"g\"><primitive id=\"n\" template=\"t\"/></group>\
@@ -101,7 +101,7 @@ fn a_lifetime_becomes_a_rule() {
 }
 
 #[test]
-fn references_to_themselves_come_to_an_end() {
+fn self_references_terminate() {
     let rule = "<rule id=\"a\" score=\"1\"><rule id-ref=\"a\"/><rule id-ref=\"a\"/>\
                 <date_expression id=\"x\" operation=\"lt\" end=\"2030-01-01\"/></rule>";
     let constraints = format!(

@@ -54,7 +54,7 @@ fn good_configurations_pass() {
 }
 
 #[test]
-fn problems_name_what_was_expected() {
+fn problems_include_expected_values() {
     let check = |section: &str, content: &str, expect: &str| {
         assert_eq!(problems("pacemaker-4.0", section, content), expect, "{content}");
     };
@@ -100,7 +100,7 @@ fn problems_name_what_was_expected() {
 }
 
 #[test]
-fn old_schemas_allow_what_was_dropped_later() {
+fn old_schemas_allow_removed_features() {
     let master = r#"<master id="m"><primitive id="p" class="upstart" type="x"/></master>"#;
     assert_eq!(problems("pacemaker-3.10", "resources", master), "");
     assert_ne!(problems("pacemaker-4.0", "resources", master), "");
@@ -108,7 +108,7 @@ fn old_schemas_allow_what_was_dropped_later() {
 }
 
 #[test]
-fn the_ladder_is_ordered_and_climbed() {
+fn schemas_are_ordered_and_upgraded_in_sequence() {
     assert!(compare_names("pacemaker-2.10", "pacemaker-2.9").is_gt());
     assert!(compare_names("none", "pacemaker-4.0").is_gt());
     assert!(compare_names("nonsense", "pacemaker-1.0").is_lt());
@@ -136,7 +136,7 @@ first="a" then="b" kind="Optional"/><rsc_colocation id="t" rsc="a" with-rsc="b" 
 </constraints></configuration><status><anything at="all"/></status></cib>"##;
 
 #[test]
-fn a_changed_attribute_is_judged_as_in_the_whole() {
+fn incremental_attribute_validation_matches_full() {
     let mut doc = Doc::parse(MANY).expect("the test is XML");
     assert_eq!(validate(&doc), []);
     let attributes = "id id-ref name value rsc node score kind class provider type operation end \
@@ -169,7 +169,7 @@ fn a_changed_attribute_is_judged_as_in_the_whole() {
 }
 
 #[test]
-fn a_new_element_is_judged_as_in_the_whole() {
+fn incremental_element_validation_matches_full() {
     let mut doc = Doc::parse(MANY).expect("the test is XML");
     // Copies of all elements, with the same ids and with new ones, and some that are new.
     let elements: Vec<NodeId> = doc.root().descendants().map(|node| node.id()).collect();
@@ -212,7 +212,7 @@ fn a_new_element_is_judged_as_in_the_whole() {
 }
 
 #[test]
-fn what_is_more_than_additions_is_noticed() {
+fn detects_non_additive_changes() {
     let mut doc = Doc::parse(MANY).expect("the test is XML");
     let (op, primitive) =
         (doc.root().find_id("m").unwrap().id(), doc.root().find_id("a").unwrap().id());
@@ -316,7 +316,7 @@ fn change(doc: &mut Doc, new_id: &str, random: &mut impl FnMut(usize) -> usize) 
 
 /// Valid changes are kept, so later changes apply to a different document.
 #[test]
-fn with_every_schema_several_changes_are_judged_as_in_the_whole() {
+fn incremental_validation_matches_full_for_every_schema() {
     let mut state = 0u64;
     let mut random = |below: usize| {
         state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);

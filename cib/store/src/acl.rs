@@ -648,7 +648,7 @@ mod tests {
     }
 
     #[test]
-    fn access_control_is_an_option_that_counts_at_any_time() {
+    fn enable_acl_is_independent_of_time() {
         let set = |id: &str, rule: &str, value: &str| {
             format!(
                 "<cluster_property_set id=\"{id}\">{rule}<nvpair id=\"{id}-acl\" \
@@ -686,7 +686,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_hidden_does_not_show_in_what_becomes_of_a_change() {
+    fn change_results_do_not_leak_hidden_data() {
         let untouched = |op: &Operation| run("ann", op).map(|cib| cib.contains("epoch=\"1\""));
         let xpath = |text: &str| Target::XPath(text.into());
         // The result is "not found", whether or not the guess is right.
@@ -714,7 +714,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_of_a_node_may_be_changed_by_who_may_write_that_part_of_it() {
+    fn node_state_changes_need_write_access_to_that_part() {
         use super::{StatePart, may_write_state};
         let status = "<status><node_state id=\"1\" uname=\"n1\"><transient_attributes id=\"1\"/>\
             <lrm id=\"1\"><lrm_resources><lrm_resource id=\"a\"/><lrm_resource id=\"b\"/>\
@@ -737,7 +737,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_are_hidden_with_what_they_are_in() {
+    fn comments_are_hidden_with_their_parent() {
         let doc = Doc::parse(
             &CIB.replace("<nodes/>", "<nodes><!-- rack 7 --><node id=\"1\"/></nodes>")
                 .replace("kind=\"read\" xpath=\"/cib\"", "kind=\"read\" xpath=\"//node\""),

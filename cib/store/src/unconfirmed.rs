@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_taken_back_and_later_ones_stay() {
+    fn rollback_keeps_later_changes() {
         let (before, now) = waiting("old", "new");
         assert_eq!(deadline(&now).unwrap().text(), "2026-12-21 09:00:00Z");
         assert_eq!(told(&done(&now, &taken_back(&now).unwrap())), told(&before));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_changed_or_confirmed_while_the_change_is_being_taken_back_counts() {
+    fn concurrent_change_or_confirmation_wins_over_rollback() {
         let (_, now) = waiting("old", "new");
         let confirmed = done(&now, &Operation::DeleteAll { xpath: PATH.to_owned() });
         assert!(told(&confirmed).contains("new") && holder(&confirmed).is_none());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_whose_way_back_is_gone_does_not_wait_in_silence() {
+    fn missing_reverse_patch_is_not_ignored() {
         let (_, now) = waiting("old", "new");
         let pairs = Operation::DeleteAll { xpath: format!("{PATH}/nvpair") };
         let damaged = done(&now, &pairs);
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn only_one_change_waits_at_a_time() {
+    fn only_one_unconfirmed_change_at_a_time() {
         let (_, now) = waiting("old", "new");
         let other = change(&now, &changed(&now, "type=\"new\"", "type=\"newer\""), UNTIL).unwrap();
         assert_eq!(done_by("root", &now, &other).unwrap_err().kind, ErrorKind::Exists);
     }
 
     #[test]
-    fn a_later_change_of_the_same_is_not_lost() {
+    fn later_overlapping_change_is_not_lost() {
         let (before, now) = waiting("old", "new");
         let refused = taken_back(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
         assert!(refused.contains("primitive[@id='a']"), "{refused}");
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn users_with_access_rules_can_neither_see_nor_make_the_way_back() {
+    fn acl_users_cannot_read_or_write_the_reverse_patch() {
         let (before, now) = waiting("old", "new");
         let ann = Who { user: "ann".to_owned(), ..Who::default() };
         let seen = query(&now, &ann, &Target::Whole, false, false).unwrap();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patchset_without_it_is_the_change_alone() {
+    fn leave_out_removes_rollback_bookkeeping() {
         let (before, now) = waiting("old", "new");
         let mut patchset = patch::make(&before, &now, Positions::Ignore).unwrap();
         leave_out(&mut patchset);

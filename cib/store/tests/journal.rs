@@ -123,7 +123,7 @@ fn with_changes() -> Node {
 }
 
 #[test]
-fn changes_go_to_the_journal_and_the_whole_cib_follows_at_rest() {
+fn changes_are_journaled_and_checkpointed_when_idle() {
     let mut node = with_changes();
     assert_eq!(node.states.len(), 5, "the whole CIB, and four changes");
     assert!(!node.journal.is_empty());
@@ -138,7 +138,7 @@ fn changes_go_to_the_journal_and_the_whole_cib_follows_at_rest() {
 }
 
 #[test]
-fn during_a_stream_of_changes_the_whole_cib_follows_within_seconds() {
+fn checkpoints_within_seconds_under_load() {
     let mut node = with_changes();
     let before = node.xml.clone();
     for id in 10..40 {
@@ -152,7 +152,7 @@ fn during_a_stream_of_changes_the_whole_cib_follows_within_seconds() {
 
 /// A crash may leave any part of the last write, and blocks of a file that were never written.
 #[test]
-fn of_a_journal_cut_at_any_byte_all_whole_writes_are_read() {
+fn truncated_journal_replays_all_complete_writes() {
     let node = with_changes();
     for length in 0..=node.journal.len() {
         let cut = &node.journal[..length];
@@ -166,7 +166,7 @@ fn of_a_journal_cut_at_any_byte_all_whole_writes_are_read() {
 }
 
 #[test]
-fn a_damaged_byte_anywhere_costs_nothing_that_is_before_it() {
+fn corrupt_byte_preserves_earlier_entries() {
     let node = with_changes();
     let header = node.xml.sig.len() + 1;
     for at in 0..node.journal.len() {
@@ -186,7 +186,7 @@ fn a_damaged_byte_anywhere_costs_nothing_that_is_before_it() {
 }
 
 #[test]
-fn a_journal_counts_only_for_the_file_that_it_continues() {
+fn journal_applies_only_to_its_base_file() {
     let mut node = with_changes();
     let (old, journal) = (node.xml.clone(), node.journal.clone());
     node.rest();
@@ -210,7 +210,7 @@ fn a_journal_counts_only_for_the_file_that_it_continues() {
 
 /// Stale lines of an earlier journal follow those of a later one.
 #[test]
-fn what_an_earlier_journal_has_left_in_the_file_is_not_read() {
+fn stale_journal_lines_are_ignored() {
     let mut node = with_changes();
     let earlier = node.journal.clone();
     node.rest();

@@ -70,7 +70,7 @@ impl Pair {
 }
 
 #[test]
-fn a_cib_that_is_longer_than_a_message_reaches_a_member_that_returns() {
+fn multi_part_cib_reaches_rejoining_member() {
     let mut cib = cib_store::empty_cib();
     cib.set_attr(cib.root_id(), "epoch", "5");
     let status = cib.root().child("status").expect("it has one").id();

@@ -304,7 +304,7 @@ impl Cluster {
 }
 
 #[test]
-fn writes_reach_everybody_and_are_acknowledged_when_durable() {
+fn writes_replicate_and_are_acknowledged_when_durable() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.partition(&[vec![1, 2, 3]], &mut rng);
@@ -328,7 +328,7 @@ fn writes_reach_everybody_and_are_acknowledged_when_durable() {
 }
 
 #[test]
-fn a_stream_of_changes_shares_writes_and_a_single_one_does_not_wait() {
+fn group_commit_batches_streams_but_not_single_writes() {
     let mut c = Cluster::new(1);
     c.partition(&[vec![1]], &mut Rng::new(1));
     c.deliver_all();
@@ -394,7 +394,7 @@ fn without_quorum_only_forced_writes_pass() {
 }
 
 #[test]
-fn a_fresh_node_and_a_stale_one_take_over_without_setting_aside() {
+fn fresh_and_stale_nodes_sync_without_backup() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.partition(&[vec![1, 2, 3]], &mut rng);
@@ -419,7 +419,7 @@ fn a_fresh_node_and_a_stale_one_take_over_without_setting_aside() {
 
 /// The node lost its persistent state and its clock was set back.
 #[test]
-fn a_node_that_begins_again_with_a_lower_incarnation_is_served() {
+fn accepts_writes_after_restart_with_lower_incarnation() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.crash(3);
@@ -443,7 +443,7 @@ fn a_node_that_begins_again_with_a_lower_incarnation_is_served() {
 }
 
 #[test]
-fn a_write_repeated_after_a_view_change_is_done_once() {
+fn resent_write_is_applied_once() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.partition(&[vec![1, 2, 3]], &mut rng);
@@ -460,7 +460,7 @@ fn a_write_repeated_after_a_view_change_is_done_once() {
 
 /// The write describes a view that has ended.
 #[test]
-fn what_a_part_of_the_cluster_wrote_is_not_repeated_after_a_view_change() {
+fn internal_writes_are_not_resent_after_view_change() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     let internal = || Who { internal: true, ..who() };
@@ -490,7 +490,7 @@ fn what_a_part_of_the_cluster_wrote_is_not_repeated_after_a_view_change() {
 /// Node 1 applies changes that no other node receives. The others continue, acknowledge a change, and then
 /// split.
 #[test]
-fn what_was_left_behind_loses_however_high_its_version() {
+fn older_term_loses_regardless_of_version() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.partition(&[vec![1, 2, 3]], &mut rng);
@@ -570,7 +570,7 @@ fn a_view_that_one_member_finished_does_not_win_over_a_later_one() {
 
 /// Node 2 knows that node 1's state wins but has not received it.
 #[test]
-fn who_is_about_to_take_over_a_state_does_not_have_it() {
+fn pending_state_transfer_does_not_count_as_received() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
     c.partition(&[vec![1, 2, 3]], &mut rng);
@@ -602,7 +602,7 @@ fn who_is_about_to_take_over_a_state_does_not_have_it() {
 /// Random histories: the replicas of a view agree, and writes acknowledged in a quorate partition are never
 /// lost while the disks survive.
 #[test]
-fn random_histories_keep_the_promises() {
+fn random_histories_uphold_guarantees() {
     for seed in 0..200 {
         random_history(seed);
     }
@@ -707,7 +707,7 @@ fn split_of_two() -> (Cluster, Rng) {
 }
 
 #[test]
-fn one_of_two_acknowledges_only_once_the_other_is_down_and_then_wins_over_it() {
+fn two_node_acknowledges_after_peer_is_down_and_wins_merge() {
     let (mut cluster, mut rng) = split_of_two();
     cluster.request(1, "left", create_op("left"), false);
     cluster.request(2, "right", create_op("right"), false);
@@ -734,7 +734,7 @@ fn one_of_two_acknowledges_only_once_the_other_is_down_and_then_wins_over_it() {
 /// The fenced node reboots and contacts the other, which makes it quorate like any other contact. They split
 /// again before the CIB records this.
 #[test]
-fn one_that_was_met_again_since_its_fence_counts_as_up() {
+fn node_seen_after_fencing_counts_as_up() {
     let (mut cluster, mut rng) = split_of_two();
     let down = |cluster: &mut Cluster| {
         let internal = Who { internal: true, ..who() };
@@ -757,7 +757,7 @@ fn one_that_was_met_again_since_its_fence_counts_as_up() {
 }
 
 #[test]
-fn one_of_two_acknowledges_at_once_without_fencing_and_after_the_other_has_left() {
+fn two_node_acknowledges_immediately_without_fencing_or_after_clean_leave() {
     let (mut cluster, _) = split_of_two();
     let xml = "<crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-f\" \
                name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config>";
@@ -783,7 +783,7 @@ fn one_of_two_acknowledges_at_once_without_fencing_and_after_the_other_has_left(
 }
 
 #[test]
-fn disks_count_by_their_nodes_votes() {
+fn disks_are_weighted_by_votes() {
     // Of the seven votes, either node 1 has three, or nodes without a CIB have two.
     for votes in [3, 1] {
         let (mut cluster, mut rng) = (Cluster::new(5), Rng::new(1));

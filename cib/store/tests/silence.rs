@@ -29,7 +29,7 @@ fn first_of_three() -> (Store, Message) {
 }
 
 #[test]
-fn a_cib_that_cannot_be_read_is_said_and_ends_only_who_is_alone_with_it() {
+fn unreadable_cib_is_logged_and_fatal_only_if_others_can_read_it() {
     for all in [true, false] {
         let (mut store, own) = first_of_three();
         let Message::State(mine) = &own else { panic!("{own:?}") };
@@ -70,7 +70,7 @@ fn a_cib_that_cannot_be_read_is_said_and_ends_only_who_is_alone_with_it() {
 }
 
 #[test]
-fn a_member_that_does_not_say_what_it_has_is_named_and_asked_again() {
+fn missing_member_state_is_logged_and_requested_again() {
     let (mut store, own) = first_of_three();
     store.handle(NOW, Input::Delivered { sender: NodeId(1), message: own.clone() });
     store.handle(NOW, Input::Delivered { sender: NodeId(2), message: own.clone() });
@@ -89,7 +89,7 @@ fn a_member_that_does_not_say_what_it_has_is_named_and_asked_again() {
 
 /// A disk can hang forever without reporting an error.
 #[test]
-fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
+fn hung_write_fails_if_other_disks_work() {
     let (mut store, own) = first_of_three();
     let hear = |store: &mut Store, node, message| {
         store.handle(NOW, Input::Delivered { sender: NodeId(node), message });

@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn edits_lead_to_the_very_same_document() {
+    fn edits_reproduce_the_document_exactly() {
         let mut described = 0;
         for seed in 0..4000 {
             let mut random = seed;
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_change_has_a_small_description() {
+    fn small_change_yields_small_edits() {
         let list = (0..1000).map(|n| format!("<p id=\"{n}\"/>")).collect::<String>();
         let mut doc = Doc::parse(&format!("<cib><r>{list}</r></cib>")).unwrap();
         let at = doc.root().find_id("700").unwrap().id();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_changes_nothing() {
+    fn inapplicable_edits_change_nothing() {
         let mut doc = Doc::parse(CIB).unwrap();
         let before = doc.root().to_xml(Style::Compact);
         let good = Edit { at: vec![0, 0], attributes: Some(Vec::new()), children: None };

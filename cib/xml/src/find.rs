@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_positions_are_what_a_search_finds_whatever_was_changed_or_undone() {
+    fn index_matches_search_after_changes_and_rollbacks() {
         let ids = ["a", "A", " a ", "b", "c", "", "d\u{1}", "d\u{fffd}"];
         for seed in 0..500u64 {
             let mut random = seed;
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plain_paths_are_followed_by_ids() {
+    fn only_plain_paths_use_the_index() {
         let doc = Doc::parse("<r><x id='a'><y/></x><x id='b'/><x id=\"it's\"/></r>").unwrap();
         for (path, selected) in [("/r", "r"), ("/r/x[@id='a']/y", "y"), ("/r/x[@id=\"it's\"]", "x")]
         {

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_keep_their_numbers_while_others_come_and_go() {
+    fn name_indices_are_stable() {
         let mut names = Names::default();
         assert_eq!(names.find("n0"), None);
         let all: Vec<String> = (0..1000).map(|number| format!("n{number}")).collect();

@@ -226,7 +226,7 @@ mod tests {
     use crate::Doc;
 
     #[test]
-    fn errors_name_the_place() {
+    fn errors_include_position() {
         for (text, expected) in [
             ("", "line 1, column 1: no element found"),
             ("<a>\n <b>\n</a>", "line 3, column 1: "),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn values_and_texts_are_read_as_they_are_meant() {
+    fn decodes_attribute_values_and_text() {
         let text = "<a b='x\ty' c=\"&lt;&#65;\" d=\"x y\">\n  <!--n-->\n <e b='x y'/> t&amp;u </a>";
         let lead = Doc::parse("<a>\r\n &#66;<b/>  <![CDATA[c]]></a>").expect("it is sound");
         let parts: Vec<_> = lead.root().all_children().map(|c| c.text()).collect();

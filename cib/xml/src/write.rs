@@ -126,14 +126,14 @@ mod tests {
     use crate::Doc;
 
     #[test]
-    fn what_is_read_is_written_again() {
+    fn xml_round_trips() {
         let text = "<cib epoch=\"1\"><a id=\"x &lt; y\"/><!-- why --><b>some &amp; text</b></cib>";
         let doc = Doc::parse(text).unwrap();
         assert_eq!(doc.root().to_xml(Style::Compact), text);
     }
 
     #[test]
-    fn what_xml_cannot_hold_is_replaced() {
+    fn forbidden_characters_are_replaced() {
         let mut doc = Doc::new("a");
         doc.set_attr(doc.root_id(), "said", "\u{1b}[31mred\u{0}\t");
         let text = doc.root().to_xml(Style::Compact);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_input_names_the_place() {
+    fn bad_input_reports_position() {
         let error = Doc::parse("<cib>\n  <a>\n</cib>").unwrap_err();
         assert_eq!(error.position.line, 3, "{error}");
         for bad in ["", "<a/><b/>", "<!DOCTYPE x [<!ENTITY e 'x'>]><a>&e;</a>", "<a b='1' b='2'/>"]

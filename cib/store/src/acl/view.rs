@@ -88,7 +88,7 @@ xpath="//node_state[@uname='n1']"/></acl_role><acl_target id="ann"><role id="r"/
     }
 
     #[test]
-    fn what_may_be_read_in_the_cib_is_seen_elsewhere() {
+    fn visibility_follows_cib_read_access() {
         let ann = acl_view("ann");
         assert!(ann.sees_node("n1") && !ann.sees_node("n2"));
         assert!(ann.sees_resource("b") && !ann.sees_resource("a"), "of a only the id remains");
@@ -97,7 +97,7 @@ xpath="//node_state[@uname='n1']"/></acl_role><acl_target id="ann"><role id="r"/
     }
 
     #[test]
-    fn who_may_read_nothing_sees_nothing_and_root_everything() {
+    fn denied_user_sees_nothing_and_root_sees_everything() {
         let (bob, root) = (acl_view("bob"), acl_view("root"));
         assert!(
             !bob.sees_node("n1") && !bob.sees_resource("b") && !bob.sees_attribute("n1", "open")

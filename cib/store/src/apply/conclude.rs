@@ -152,7 +152,7 @@ mod tests {
         score=\"1\"/></constraints></configuration><status/></cib>";
 
     #[test]
-    fn of_a_patchset_only_what_it_changes_is_validated_with_the_same_result() {
+    fn patchset_is_validated_incrementally_with_same_result() {
         let before = Doc::parse(CIB).unwrap();
         assert!(cib_schema::validate(&before).is_empty());
         let who = Who { user: "root".into(), ..Who::default() };

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_one_budget_for_all_its_searches_unless_it_is_of_root() {
+    fn non_root_request_shares_one_search_budget() {
         let search = || Operation::delete_xpath("//primitive[@id='none']".into());
         let steps = |count| Operation::Transaction((0..count).map(|_| search()).collect());
         let names = "<none/>".repeat(1000);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_has_a_smaller_budget_unless_it_is_of_root() {
+    fn non_root_query_has_smaller_budget() {
         let ask = |user: &str, xpath: &str| {
             let who = Who { user: user.into(), ..Who::default() };
             query(&large(), &who, &Target::XPath(xpath.into()), false, false).map(|_| ())

@@ -51,7 +51,7 @@ fn changes_are_described_and_applied() {
 }
 
 #[test]
-fn changed_elements_are_listed_without_what_every_change_notes() {
+fn changed_elements_omit_version_and_author() {
     let changed = |new: &str| -> Vec<String> {
         let patch = make(&doc(OLD), &doc(new), Positions::Count).unwrap();
         elements(&patch).map(|(change, path)| format!("{change} {path}")).collect()
@@ -85,7 +85,7 @@ fn ids_with_quotes_are_found() {
 }
 
 #[test]
-fn the_version_has_to_fit() {
+fn rejects_version_mismatch() {
     let new = doc(&OLD.replace("epoch=\"1\"", "epoch=\"2\"").replace("class=\"x\"", "class=\"z\""));
     let patch = make(&doc(OLD), &new, Positions::Count).unwrap();
     let mut newer = new.clone();
@@ -96,7 +96,7 @@ fn the_version_has_to_fit() {
 }
 
 #[test]
-fn what_leads_back_is_what_a_comparison_says() {
+fn reverse_patch_matches_full_diff() {
     let before = doc(OLD);
     for (from, to) in [
         ("epoch=\"1\"", "epoch=\"2\""),
@@ -209,7 +209,7 @@ fn a_journal_is_a_patchset_and_an_undo() {
 
 /// A path-based inverse restores the exact document after any change.
 #[test]
-fn a_way_back_by_paths_leads_back() {
+fn path_based_reverse_restores_document() {
     const CIB: &str = "<cib epoch=\"1\"><a id=\"1\" n=\"0\"/><a id=\"2\"><b id=\"3\"/><b id=\"4\"/><!--x--></a>\
         <a><b/></a><c id=\"5\"><b id=\"6\"/><b id=\"7\"><d/><d/></b><a id=\"1\"/></c></cib>";
     let (mut by_paths, mut compared) = (0, 0);

@@ -133,7 +133,7 @@ mod tests {
     /// All tags of up to five of these pieces give the same results and errors as the library, including on a
     /// second occurrence.
     #[test]
-    fn tags_are_read_as_the_library_reads_them() {
+    fn fast_path_matches_library() {
         const PIECES: [&str; 12] =
             [" ", "a=\"1\"", "b='2'", "c=\"&lt;\"", "a", "=", "\"", "'", "&", "\n", "x", "\u{e4}"];
         let mut compared = 0;

@@ -102,7 +102,7 @@ fn large(elements: usize) -> Doc {
 }
 
 #[test]
-fn searches_within_searches_are_given_up_whatever_they_look_at() {
+fn nested_searches_hit_the_visit_limit() {
     let doc = large(2500);
     for expression in [
         "//*[//*]",
@@ -121,7 +121,7 @@ fn searches_within_searches_are_given_up_whatever_they_look_at() {
 }
 
 #[test]
-fn evaluations_that_share_a_budget_are_given_up_once_it_is_spent() {
+fn shared_budget_aborts_evaluations_when_spent() {
     let (doc, xpath) = (large(100), XPath::parse("//e[@id='e7']").unwrap());
     let budget = Budget::new(1000);
     assert_eq!(xpath.select_within(&doc, &budget).unwrap().len(), 1);
@@ -137,7 +137,7 @@ fn a_search_of_the_largest_cib_is_far_from_the_limit() {
 
 /// XPath injection: names that would terminate the enclosing string literal.
 #[test]
-fn a_quoted_name_is_found_and_nothing_else_whatever_is_in_it() {
+fn quoting_prevents_injection() {
     let alphabet = ['\'', '"', ']', '[', '/', '*', ' ', 'o', 'r', '=', '&', '<', ',', ')', 'é'];
     let mut state = 1_u64;
     let mut next = |below: usize| {
