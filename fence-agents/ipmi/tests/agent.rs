@@ -30,7 +30,7 @@ fn off_on_reboot_status_monitor() {
 }
 
 #[test]
-fn failures_say_why_and_switch_nothing() {
+fn failures_report_reason_and_leave_power_unchanged() {
     let switch = Switch::default();
     switch.set(true);
     let bmc = bmc(SUITES, &switch);
@@ -50,7 +50,7 @@ fn failures_say_why_and_switch_nothing() {
 }
 
 #[test]
-fn faulty_bmcs_confirm_nothing() {
+fn faulty_bmcs_never_report_success() {
     let switch = Switch::default();
     switch.set(true);
     let bmc = bmc(SUITES, &switch);

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_names_the_node_and_the_configuration_may_name_its_addresses() {
+    fn parses_node_name_and_configured_addresses() {
         let options = read("action=off\nnodename=n3\n").unwrap();
         assert_eq!((options.nodes, options.port), (vec!["n3".to_owned()], 7410));
         assert_eq!(options.timeout, Duration::from_secs(60));

@@ -56,7 +56,7 @@ fn wait_until_listening(child: &mut Child, node: [u8; 4], port: u16) {
 }
 
 #[test]
-fn only_the_node_itself_is_believed() {
+fn accepts_messages_only_from_the_target() {
     let longer = [&MESSAGE[..], &[0]].concat();
     for (from, message, expected) in [
         ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 writes a crash dump")),
@@ -76,7 +76,7 @@ fn only_the_node_itself_is_believed() {
 }
 
 #[test]
-fn a_node_that_writes_a_dump_is_heard_while_another_one_is_waited_for_in_vain() {
+fn detects_dump_while_waiting_for_another_node() {
     let port = free_port();
     let options = |node: u8| format!("nodename=127.0.0.{node}\nipport={port}\ntimeout=60\n");
     let [mut silent, mut writes] = [3, 4].map(|node| start(&options(node)));
@@ -91,7 +91,7 @@ fn a_node_that_writes_a_dump_is_heard_while_another_one_is_waited_for_in_vain() 
 }
 
 #[test]
-fn an_unknown_node_is_named_with_a_remedy() {
+fn reports_unknown_node_with_remedy() {
     let (code, said) = end(start("nodename=no-such-node.invalid\ntimeout=1\n"));
     assert!(code == 1 && said.contains("/etc/hosts"), "{said}");
 }
@@ -99,7 +99,7 @@ fn an_unknown_node_is_named_with_a_remedy() {
 /// `fence_kdump_send` is the program that a crashed node runs.
 #[test]
 #[ignore = "needs the package fence-agents"]
-fn a_message_of_fence_kdump_send_is_understood() {
+fn accepts_fence_kdump_send_message() {
     for node in ["127.0.0.1", "::1"] {
         let port = free_port().to_string();
         let agent = start(&format!("nodename={node}\nipport={port}\ntimeout=60\n"));

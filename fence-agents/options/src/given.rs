@@ -177,7 +177,7 @@ mod tests {
     ];
 
     #[test]
-    fn standard_input_is_read_as_by_the_package_fence_agents() {
+    fn stdin_parsing_matches_fence_agents() {
         let given = Given::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
         assert_eq!((given.action().as_str(), given.text("password")), ("off", Some("a \"b")));
         assert!(given.is_on("ssl_insecure") && given.warnings().is_empty());

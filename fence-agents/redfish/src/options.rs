@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn reports_missing_and_invalid_options() {
         for (text, reason) in [
             ("", "set ip"),
             ("ip=x", "set username"),

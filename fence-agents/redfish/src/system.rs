@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_only_system_is_meant_whatever_the_plug_and_of_several_the_one_it_names() {
+    fn chooses_sole_system_or_the_one_named_by_plug() {
         let systems = |ids: &[&str]| {
             let members = ids.iter().map(|id| json!({"@odata.id": format!("/Systems/{id}")}));
             json!({"Members": members.collect::<Vec<_>>()})
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_off_is_off() {
+    fn only_off_state_counts_as_off() {
         let state = |state: Value| power(&json!({"PowerState": state}));
         assert_eq!(state(json!("Off")).unwrap(), Power::Off);
         assert_eq!(state(json!("PoweringOff")).unwrap(), Power::Changing);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_never_asked_to_shut_down() {
+    fn never_uses_graceful_shutdown() {
         let system = |allowed: Value| {
             json!({"Actions": {"#ComputerSystem.Reset": {
                 "target": "/reset", "ResetType@Redfish.AllowableValues": allowed}}})

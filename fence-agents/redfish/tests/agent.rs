@@ -63,7 +63,7 @@ fn off_on_reboot_status_monitor() {
 }
 
 #[test]
-fn of_several_systems_only_the_one_that_is_named_is_fenced() {
+fn fences_only_the_named_system() {
     let bmc = Bmc::start();
     bmc.state().systems = vec!["1", "2"];
     fails(&bmc, "action=off\nplug=node1\n", "not clear which system behind this BMC");
@@ -77,7 +77,7 @@ fn of_several_systems_only_the_one_that_is_named_is_fenced() {
 }
 
 #[test]
-fn failures_say_what_to_do_and_switch_nothing() {
+fn failures_give_remedy_and_leave_power_unchanged() {
     let bmc = Bmc::start();
     fails(&bmc, "action=off\npassword=wrong\n", "wrong password for user \"ADMIN\"");
     fails(&bmc, "action=off\nsystems_uri=/redfish/v1/Systems/7\n", "check ip, redfish_uri");
@@ -111,7 +111,7 @@ fn a_certificate_is_verified_unless_that_is_switched_off() {
 }
 
 #[test]
-fn a_bmc_that_lies_hangs_or_rambles_confirms_nothing() {
+fn faulty_bmc_never_reports_success() {
     let bmc = Bmc::start();
     let short = "action=off\npower_timeout=0.3\nlogin_timeout=0.5\nshell_timeout=0.5\n";
     for (fault, reason) in [
@@ -196,7 +196,7 @@ fn zero_and_disable_timeout_mean_no_limit() {
 }
 
 #[test]
-fn the_host_is_chosen_over_its_hypervisor_and_tells_its_uuid() {
+fn prefers_host_over_hypervisor_and_reports_uuid() {
     let bmc = Bmc::start();
     bmc.state().systems = vec!["system", "hypervisor"];
     assert_eq!(agent(&bmc, "action=OFF\nplug=node1\nnodename=node1\n").0, 0);
@@ -205,7 +205,7 @@ fn the_host_is_chosen_over_its_hypervisor_and_tells_its_uuid() {
 }
 
 #[test]
-fn the_password_goes_to_no_other_host() {
+fn password_is_never_sent_to_another_host() {
     let (bmc, other) = (Bmc::start(), Bmc::start());
     let port = other.port;
     for to in [
@@ -241,7 +241,7 @@ fn every_option_of_fence_redfish_is_known() {
 
 #[test]
 #[ignore = "needs fence-agents and python3-requests"]
-fn debians_fence_redfish_does_the_same_with_the_same_bmc() {
+fn behaviour_matches_debian_fence_redfish() {
     let (ours, theirs) = (Bmc::start(), Bmc::start());
     for action in ["status", "monitor", "off", "off", "status", "reboot", "on", "off", "on"] {
         let more = format!("action={action}\nplug=node1\nssl_insecure=1\n");

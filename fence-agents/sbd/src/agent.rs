@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_result_is_known_although_the_process_that_has_it_does_not_end() {
+    fn result_is_relayed_from_hung_worker() {
         let (reader, mut writer) = std::io::pipe().unwrap();
         let mut text = Vec::new();
         writer.write_all(b"Status: OFF\n\0\x02").unwrap();

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_hangs_does_not_hold_up_what_another_one_is_enough_for() {
+    fn hung_disk_does_not_block_when_enough_succeed() {
         let (answer, never) = channel::<()>();
         let never = Mutex::new(never);
         let paths = ["hangs", "works"].map(PathBuf::from);

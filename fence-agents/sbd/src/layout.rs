@@ -279,7 +279,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_header_is_read_and_written_as_sbd_does_it() {
+    fn header_format_matches_sbd() {
         let header = Header::decode(&FOREIGN).unwrap();
         let timeouts = Timeouts { watchdog_s: 6, allocate_s: 3, loop_s: 2, msgwait_s: 12 };
         assert_eq!((header.timeouts, header.slots, header.sector_bytes), (timeouts, 255, 512));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_and_written_as_sbd_does_it() {
+    fn message_format_matches_sbd() {
         let mut sector = [0; 512];
         sector[..6].copy_from_slice(b"\x02node1");
         let mail = Mail { message: Message::Reset, from: "node1".to_owned(), ..Mail::default() };
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_compared_as_far_as_they_are_stored() {
+    fn names_are_compared_after_truncation() {
         let long = "N".repeat(70);
         assert_eq!(name_in_slot(&slot_of(&long)).unwrap().len(), 63);
         assert!(same_node(&long, &name_in_slot(&slot_of(&long)).unwrap().to_lowercase()));

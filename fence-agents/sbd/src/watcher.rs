@@ -408,7 +408,7 @@ mod tests {
 
     /// For any number of disks, a delivered message is on a disk that a surviving node reads.
     #[test]
-    fn whoever_lives_reads_a_disk_with_the_message() {
+    fn surviving_node_reads_every_delivered_message() {
         for disks in 1..=3 {
             for (written, read) in (0..=disks).flat_map(|w| (0..=disks).map(move |r| (w, r))) {
                 let misses = written + read <= disks;
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_whose_watchdog_does_not_end_it_does_so_itself() {
+    fn host_self_fences_if_watchdog_does_not_fire() {
         let mut watcher = started(1);
         assert!(!watcher.may_live(s(4), false) && !watcher.may_live(s(8), false));
         assert!(watcher.may_live(s(8), true), "the cluster is back");
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_takes_too_long_does_not_count_but_its_message_does() {
+    fn slow_read_is_not_counted_but_its_message_is_obeyed() {
         let mut watcher = started(1);
         watcher.handle(s(1), 0, Seen::Mail(Mail::default()));
         assert!(watcher.may_live(s(4), false));
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_on_any_disk_ends_the_host_once_and_its_watchdog_starves() {
+    fn message_on_any_disk_self_fences_once_and_stops_watchdog_feeding() {
         for (message, fence) in [
             (Message::Reset, Fence::Reset),
             (Message::Off, Fence::Off),
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_are_removed_and_the_node_lives() {
+    fn non_fatal_messages_are_cleared() {
         for message in [Message::Test, Message::Unknown(99)] {
             let mut watcher = started(1);
             watcher.handle(s(1), 0, Seen::Mail(mail(message)));
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn the_message_that_has_fenced_a_node_does_not_do_so_again() {
+    fn obeyed_message_does_not_fence_again() {
         let mut watcher = Watcher::new(settings(3));
         let copy = Mail { ticket: 7, ..mail(Message::Reset) };
         let receipt = Mail { ends_within_ms: 1000, ..copy.clone() };
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_was_left_on_a_disk_is_removed() {
+    fn stale_message_is_cleared() {
         let mut watcher = returned(2);
         (0..2).for_each(|disk| watcher.handle(s(11), disk, Seen::Mail(Mail::default())));
         for second in [11, 12] {
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_program_obeys_what_came_while_it_was_away() {
+    fn restarted_daemon_obeys_messages_sent_while_down() {
         let mut watcher = Watcher::new(Settings { continues: true, ..settings(1) });
         watcher.handle(s(0), 0, Seen::Mail(mail(Message::Reset)));
         assert_eq!(actions(&mut watcher), [Effect::End(Fence::Reset, 0, mail(Message::Reset))]);
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn times_with_which_a_node_could_outlive_its_fence_are_refused() {
+    fn rejects_unsafe_timeouts() {
         let fits = |watchdog_s, msgwait_s| {
             let timeouts = Timeouts { watchdog_s, msgwait_s, ..Timeouts::default() };
             Settings::new(vec![], &timeouts).map(|settings| settings.counts_for)

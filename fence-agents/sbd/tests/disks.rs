@@ -28,7 +28,7 @@ fn message(path: &Path) -> Mail {
 }
 
 #[test]
-fn each_node_has_one_slot_whatever_the_case_of_its_name() {
+fn slot_lookup_is_case_insensitive() {
     let (_folder, paths) = disks(1);
     let mut disk = Disk::open(&paths[0]).unwrap();
     assert_eq!(disk.header().timeouts, TIMES);
@@ -70,7 +70,7 @@ fn a_message_needs_a_majority_of_the_disks() {
 }
 
 #[test]
-fn a_node_that_says_when_it_ends_is_not_waited_for_any_longer() {
+fn receipt_shortens_the_wait() {
     let (_folder, paths) = disks(1);
     Disk::create(&paths[0], Timeouts { msgwait_s: 100_000, ..TIMES })
         .unwrap()
@@ -108,7 +108,7 @@ fn a_message_that_is_removed_by_mistake_is_written_again() {
 }
 
 #[test]
-fn the_agent_fences_and_tells_the_state() {
+fn agent_fences_and_reports_status() {
     let (_folder, paths) = disks(2);
     let devices = format!("--devices={},{}", paths[0].display(), paths[1].display());
     let agent = |words: &[&str]| {

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_that_hangs_is_told_from_one_that_has_failed() {
+    fn distinguishes_hung_path_from_failed_path() {
         assert_eq!(answered(0, DRIVER_SENSE), Ok(()));
         let reason = |host, driver| answered(host, driver).unwrap_err();
         assert!(reason(HOST_TIMED_OUT, 6).contains("has not answered in time"));

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_disk_says_is_told_from_what_has_not_reached_it() {
+    fn distinguishes_disk_status_from_transport_errors() {
         const DO_NOT_RETRY: i32 = 0x4000;
         for said in [0, 0x1, 0x83] {
             assert_eq!(status(Ok(said | DO_NOT_RETRY)), Ok(said as u16));
@@ -112,12 +112,12 @@ mod tests {
     }
 
     #[test]
-    fn the_structure_has_the_size_of_the_kernels() {
+    fn struct_size_matches_kernel() {
         assert_eq!(size_of::<Passed>(), 72);
     }
 
     #[test]
-    fn what_is_not_a_disk_has_no_namespace() {
+    fn non_disk_has_no_namespace() {
         let file = File::open("/dev/null").unwrap();
         assert_eq!(namespace(&file), None);
         assert!(send(&file, 1, &Request::ReadKeys, Duration::ZERO).is_err());

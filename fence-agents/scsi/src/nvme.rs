@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_names_the_keys_and_the_holder_whatever_its_format_is() {
+    fn parses_keys_and_holder_in_both_report_formats() {
         let [first, second] = [0xddec_0001, 0xddec_0002].map(Key);
         let held = Reservation { holder: second.0, kind: Kind::REGISTRANTS_WRITE };
         for is_extended in [false, true] {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_that_ends_too_early_is_damaged() {
+    fn rejects_truncated_report() {
         for is_extended in [false, true] {
             let report = report(is_extended);
             for length in 0..report.len() {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn types_have_other_numbers_than_with_scsi() {
+    fn maps_reservation_types_to_scsi() {
         assert_eq!(number(Kind::REGISTRANTS_WRITE), 3);
         for scsi in KINDS {
             let number = u8::try_from(number(Kind(scsi))).unwrap();

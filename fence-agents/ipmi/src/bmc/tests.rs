@@ -166,13 +166,13 @@ fn power_is_switched_and_read_back_with_each_suite() {
 }
 
 #[test]
-fn the_better_suite_is_taken_when_both_can() {
+fn negotiates_strongest_common_suite() {
     let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
     assert_eq!(pair.login(), Event::Ready(CipherSuite::Suite17));
 }
 
 #[test]
-fn wrong_credentials_are_told_apart() {
+fn distinguishes_credential_errors() {
     let failed = |config: ClientConfig| {
         let mut pair = Pair::new(config, BOTH);
         let event = pair.login();
@@ -196,7 +196,7 @@ fn wrong_credentials_are_told_apart() {
 }
 
 #[test]
-fn a_user_may_look_but_not_touch() {
+fn user_privilege_is_read_only() {
     let look = ClientConfig { privilege: Privilege::User, ..config("viewer", "look") };
     let mut pair = Pair::new(look, BOTH);
     assert_eq!(pair.login(), Event::Ready(CipherSuite::Suite17));
@@ -206,7 +206,7 @@ fn a_user_may_look_but_not_touch() {
 }
 
 #[test]
-fn no_common_suite_is_said() {
+fn reports_no_common_suite() {
     let only = ClientConfig { suites: vec![CipherSuite::Suite17], ..config("ADMIN", "secret") };
     let mut pair = Pair::new(only, &[CipherSuite::Suite3]);
     let tried = "17".to_owned();
@@ -214,7 +214,7 @@ fn no_common_suite_is_said() {
 }
 
 #[test]
-fn silence_ends_in_time() {
+fn unresponsive_bmc_times_out() {
     let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
     let event = pair.run(|_| Fate::Lose);
     assert!(matches!(event, Event::Failed(Error::NoAnswer { .. })), "{event:?}");
@@ -224,7 +224,7 @@ fn silence_ends_in_time() {
 
 /// If any single datagram is lost or duplicated, the login succeeds and the power command executes once.
 #[test]
-fn one_lost_or_doubled_datagram_changes_nothing() {
+fn tolerates_one_lost_or_duplicated_datagram() {
     for fate in [Fate::Lose, Fate::Twice] {
         for at in 1..=12 {
             let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
@@ -240,7 +240,7 @@ fn one_lost_or_doubled_datagram_changes_nothing() {
 
 /// A replayed "power is off" response must never answer a new request.
 #[test]
-fn replayed_answers_do_not_count() {
+fn rejects_replayed_responses() {
     let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
     pair.login();
     pair.power.on = false;
@@ -264,7 +264,7 @@ fn replayed_answers_do_not_count() {
 }
 
 #[test]
-fn changed_datagrams_do_not_count() {
+fn rejects_modified_datagrams() {
     let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
     pair.login();
     let peer = SocketAddr::from(PEER);

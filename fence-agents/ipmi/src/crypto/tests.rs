@@ -31,7 +31,7 @@ fn hashes_match_published_vectors() {
 }
 
 #[test]
-fn what_is_encrypted_can_be_decrypted() {
+fn encryption_round_trips() {
     for suite in [CipherSuite::Suite3, CipherSuite::Suite17] {
         let keys = SessionKeys::new(suite, &[7; 20]);
         for length in 0..=65 {
@@ -44,7 +44,7 @@ fn what_is_encrypted_can_be_decrypted() {
 }
 
 #[test]
-fn damaged_text_never_panics() {
+fn corrupt_ciphertext_never_panics() {
     let keys = SessionKeys::new(CipherSuite::Suite3, &[7; 20]);
     let encrypted = keys.encrypt(b"hello", &mut Counting(1));
     for length in 0..encrypted.len() {
@@ -58,7 +58,7 @@ fn damaged_text_never_panics() {
 }
 
 #[test]
-fn no_number_counts_twice() {
+fn replay_window_rejects_duplicates() {
     let mut window = ReplayWindow::default();
     let verdicts = [0, 1, 1, 5, 3, 3, 5, 40, 8, 9, 9, 41, 40, 200, 169, 168, 170]
         .map(|number| (number, window.accept(number)));

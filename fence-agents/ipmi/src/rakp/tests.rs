@@ -21,7 +21,7 @@ fn open_session_byte_for_byte() {
 }
 
 #[test]
-fn messages_survive_the_wire() {
+fn messages_round_trip() {
     let open = OpenResponse {
         tag: 3,
         status: 0,

@@ -140,7 +140,7 @@ fn off_is_read_back() {
 }
 
 #[test]
-fn a_host_that_obeys_at_once_is_off_in_a_moment() {
+fn immediate_power_off_is_confirmed_quickly() {
     let clock = clock();
     let mut fencing = fencing(&clock, true);
     fencing.device.delay = Some(Duration::ZERO);
@@ -160,7 +160,7 @@ fn a_host_in_the_wanted_state_is_left_alone() {
 }
 
 #[test]
-fn a_lying_bmc_confirms_nothing() {
+fn ignored_command_is_a_failure() {
     let clock = clock();
     for act in [Fencing::off, Fencing::reboot] {
         let mut fencing = fencing(&clock, true);
@@ -173,7 +173,7 @@ fn a_lying_bmc_confirms_nothing() {
 }
 
 #[test]
-fn silence_confirms_nothing() {
+fn unresponsive_device_is_a_failure() {
     let clock = clock();
     let mut fencing = fencing(&clock, true);
     fencing.device.silent = (S / 20, S * 100);
@@ -182,7 +182,7 @@ fn silence_confirms_nothing() {
 }
 
 #[test]
-fn a_short_silence_is_waited_out() {
+fn tolerates_brief_unresponsiveness() {
     let clock = clock();
     let mut fencing = fencing(&clock, true);
     fencing.device.silent = (S / 20, S * 5);
@@ -199,7 +199,7 @@ fn reboot_is_off_then_on() {
 }
 
 #[test]
-fn a_host_that_stays_off_is_fenced_all_the_same() {
+fn host_that_stays_off_counts_as_fenced() {
     let clock = clock();
     let mut fencing = fencing(&clock, true);
     fencing.device.refuses_on = true;
@@ -290,7 +290,7 @@ fn a_reboot_under_a_cluster_ends_before_its_timeout_if_the_host_stays_off() {
 }
 
 #[test]
-fn the_state_decides_after_a_command_has_failed() {
+fn power_state_overrides_command_error() {
     for (delay, is_off) in [(Some(Duration::ZERO), true), (None, false)] {
         let clock = clock();
         let mut fencing = fencing(&clock, true);

@@ -138,7 +138,7 @@ fn shared_by(nodes: &[u8]) -> Shared {
 }
 
 #[test]
-fn a_node_that_is_cut_off_cannot_write_and_the_others_can() {
+fn only_the_fenced_node_loses_write_access() {
     for victim in [1, 2, 3] {
         let disk = shared_by(&[1, 2, 3]);
         let judge = victim % 3 + 1;
@@ -155,7 +155,7 @@ fn a_node_that_is_cut_off_cannot_write_and_the_others_can() {
 }
 
 #[test]
-fn of_two_nodes_that_fence_each_other_one_succeeds() {
+fn fence_race_has_one_winner() {
     for due in 0..12 {
         let disk = shared_by(&[1, 2]);
         let mut second = None;
@@ -175,7 +175,7 @@ fn of_two_nodes_that_fence_each_other_one_succeeds() {
 }
 
 #[test]
-fn a_node_is_unfenced_while_others_are() {
+fn concurrent_unfencing_succeeds() {
     for due in 0..8 {
         let disk = Shared::default();
         let other = disk.clone();
@@ -189,7 +189,7 @@ fn a_node_is_unfenced_while_others_are() {
 }
 
 #[test]
-fn a_disk_that_is_not_reserved_is_reserved_before_a_node_counts_as_cut_off() {
+fn fencing_reserves_an_unreserved_disk() {
     let disk = shared_by(&[1]);
     disk.borrow_mut().holder = None;
     assert_eq!(access(&mut path(&disk, 1), key(2)), Ok(Access::Writes));
@@ -202,7 +202,7 @@ fn a_disk_that_is_not_reserved_is_reserved_before_a_node_counts_as_cut_off() {
 }
 
 #[test]
-fn a_disk_that_cannot_abort_commands_is_preempted_without() {
+fn falls_back_to_preempt_without_abort() {
     let disk = shared_by(&[1, 2]);
     disk.borrow_mut().cannot_abort = true;
     assert_eq!(cut_off(&mut path(&disk, 1), key(1), key(2)), Ok(false));
@@ -219,13 +219,13 @@ fn a_foreign_reservation_is_left_alone() {
 }
 
 #[test]
-fn a_node_does_not_cut_itself_off() {
+fn node_does_not_fence_itself() {
     let disk = shared_by(&[1]);
     assert_eq!(cut_off(&mut path(&disk, 1), key(1), key(1)), Err(Error::Itself(key(1))));
 }
 
 #[test]
-fn a_disk_that_never_comes_to_rest_is_given_up() {
+fn fails_if_disk_never_settles() {
     struct Busy(u32);
     impl Disk for Busy {
         fn send(&mut self, _: &Request) -> Result<Reply, String> {

@@ -6,7 +6,7 @@ fn reply(data: &[u8]) -> Response {
 
 /// SPC-4 tables 191 to 193 and 207.
 #[test]
-fn commands_have_the_bytes_of_the_standard() {
+fn command_encoding_matches_spc4() {
     let (command, data) = encode(&Request::ReadReservation);
     assert_eq!((command, data.len()), ([0x5e, 1, 0, 0, 0, 0, 0, 0x20, 0, 0], 0));
     let (own, victim) = (Key(0x0102_0304_0506_0708), Key(0xddec_0001));
@@ -35,7 +35,7 @@ fn responses_are_read_as_far_as_they_are_complete() {
 }
 
 #[test]
-fn both_formats_of_sense_data_are_understood() {
+fn parses_both_sense_formats() {
     let outcome = |sense: &[u8]| {
         Response { status: CHECK_CONDITION, sense: sense.to_vec(), data: Vec::new() }
             .reply(&Request::ReadKeys)

@@ -73,7 +73,7 @@ fn wrong_values_are_named() {
 }
 
 #[test]
-fn what_has_no_effect_is_named() {
+fn reports_ignored_options() {
     let given = Given::from_lines(SPECS, "ip=x\nlanplus=1\nauth=md5\nverbose=1\n");
     assert_eq!(Vec::from_iter(given.idle()), ["auth", "verbose"]);
 }

@@ -150,7 +150,7 @@ fn a_bmc_that_loses_track_of_the_handshake_gets_three_attempts() {
 }
 
 #[test]
-fn a_bmc_that_never_gets_past_the_first_step_is_given_up_in_time() {
+fn login_stuck_at_first_step_times_out() {
     let mut pair = pair(BOTH);
     let event =
         pair.run_with(&mut |_, answer| (kind(answer) == payload::OPEN_RESPONSE).then_some(MS));
@@ -176,7 +176,7 @@ fn padded_authentication_codes_are_accepted_and_truncated_ones_are_not() {
 }
 
 #[test]
-fn duplicate_request_is_not_the_response_and_a_wrong_checksum_does_not_matter() {
+fn ignores_duplicate_request_code_and_bad_checksum() {
     let mut pair = pair(BOTH);
     pair.login();
     pair.client.command(pair.now, 0, 2, &[0]);

@@ -10,7 +10,7 @@ fn only_shared_volume_groups_count() {
 }
 
 #[test]
-fn a_host_that_was_taken_for_another_one_stays_out() {
+fn host_with_duplicate_identifier_is_not_admitted() {
     let file = std::env::temp_dir().join(format!("mistaken-{}", std::process::id()));
     for other in [Ok(()), Err(Error::Restless)] {
         assert_eq!(unless_mistaken(&file, || other.clone()), other);
@@ -22,7 +22,7 @@ fn a_host_that_was_taken_for_another_one_stays_out() {
 }
 
 #[test]
-fn what_is_not_a_disk_is_refused_by_name() {
+fn rejects_non_disk_paths() {
     for device in ["/dev/null", "/dev/no-such-disk"] {
         let given = fence_agents_options::Given::from_lines(
             super::super::AGENT.specs,
@@ -36,7 +36,7 @@ fn what_is_not_a_disk_is_refused_by_name() {
 
 /// Otherwise the fence would time out before a working path is tried.
 #[test]
-fn a_path_that_hangs_costs_the_time_of_one_command_and_the_next_one_is_used() {
+fn hung_path_fails_over_after_one_command_timeout() {
     /// Node 1 is registered with the disk, and node 2 is not.
     struct Connection<'a> {
         hangs: bool,

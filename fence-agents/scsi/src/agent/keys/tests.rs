@@ -14,7 +14,7 @@ nodelist.node.10.name (str) = gamma
 
 /// Debian's agent has registered these keys for these nodes.
 #[test]
-fn keys_are_those_of_fence_scsi() {
+fn keys_match_fence_scsi() {
     let cluster = Cluster::parse(NODELIST);
     let key = |node: &str, hashed: bool| cluster.key(node, hashed).unwrap().to_string();
     assert_eq!(key("alpha", false), "0xddec0000");
@@ -35,7 +35,7 @@ fn a_node_that_is_not_in_the_cluster_has_no_key() {
 }
 
 #[test]
-fn a_key_derived_from_the_plug_is_removed_as_well_unless_it_is_that_of_a_node() {
+fn plug_derived_key_is_removed_unless_a_node_uses_it() {
     let cluster = Cluster::parse(NODELIST);
     let key = |node| cluster.key(node, true).unwrap();
     let keys = |plug| cluster.possible_keys("beta", plug, true).unwrap();

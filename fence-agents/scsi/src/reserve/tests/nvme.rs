@@ -122,7 +122,7 @@ fn connections(quirk: Quirk) -> [Connection; 3] {
 }
 
 #[test]
-fn a_host_that_is_cut_off_cannot_write_whoever_holds_the_reservation() {
+fn fenced_host_cannot_write_regardless_of_holder() {
     for quirk in [Quirk::None, Quirk::HolderRemovesNobody, Quirk::OldReports] {
         for victim in [1, 2, 3] {
             let mut hosts = connections(quirk);
@@ -167,7 +167,7 @@ fn a_host_replaces_its_own_former_key() {
 }
 
 #[test]
-fn a_disk_that_removes_nobody_is_named_as_the_cause() {
+fn reports_disk_that_ignores_preempt() {
     let [mut first, mut second, _] = connections(Quirk::NobodyIsRemoved);
     admit(&mut first, key(1), None, false).unwrap();
     admit(&mut second, key(2), None, false).unwrap();
@@ -175,7 +175,7 @@ fn a_disk_that_removes_nobody_is_named_as_the_cause() {
 }
 
 #[test]
-fn a_disk_that_forgets_registrations_without_power_works_unless_it_must_keep_them() {
+fn non_persistent_disk_works_unless_persistence_is_required() {
     let [mut host, ..] = connections(Quirk::Forgets);
     let refused = admit(&mut host, key(1), None, true).unwrap_err().to_string();
     assert!(refused.contains("aptpl"), "{refused}");
