@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_pages_of_this_server_may_have_a_browser_change_something() {
+    fn rejects_cross_site_writes() {
         let of = |pairs: &[(&'static str, &str)]| origin(&headers(pairs));
         assert_eq!(of(&[("sec-fetch-site", "same-origin")]), Origin::Own);
         assert_eq!(of(&[("sec-fetch-site", "same-site")]), Origin::Foreign);

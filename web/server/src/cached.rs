@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn many_questions_are_answered_by_one_look() {
+    async fn many_requests_share_one_computation() {
         let cached = Cached::new(Duration::from_secs(3600));
         assert_eq!(*cached.get(async { Ok(1) }).await.unwrap(), 1);
         assert_eq!(*cached.get(async { panic!("it is known") }).await.unwrap(), 1);

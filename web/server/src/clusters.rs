@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_with_quorum_is_believed_whichever_is_asked_first() {
+    fn prefers_quorate_server_in_any_order() {
         let urls = ["cut-off", "well", "down"].map(str::to_owned);
         let answer = |url: &str| match url {
             "down" => Err("it accepts no connection".to_owned()),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_cluster_is_silent_since_the_first_failure_and_keeps_its_last_status() {
+    fn unreachable_cluster_keeps_first_failure_time_and_last_status() {
         let mut known = Known::default();
         known.take(10, Ok((0, status(true))));
         known.take(20, Err("late".to_owned()));

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_one_drill_at_a_time_and_its_end_is_remembered() {
+    fn runs_one_drill_at_a_time_and_keeps_its_result() {
         let drills = Drills::default();
         assert_eq!(drills.progress(), None);
         let (end, ended) = channel::<()>();

@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_comes_back_gets_what_he_has_missed_or_is_told_that_it_is_gone() {
+    async fn reconnect_replays_missed_events_or_reports_gap() {
         let mut feed = Feed::new();
         (0..5).for_each(|number| feed.push(&gathering(number)));
         let id = |number: u64| format!("{}-{number}", feed.begun_ms);
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_read_is_disconnected_with_a_reason() {
+    async fn slow_client_is_disconnected_with_reason() {
         let mut feed = Feed::new();
         let mut stream = feed.stream(None);
         (0..=WAITING_MAX as u64).for_each(|number| feed.push(&gathering(number)));
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_changed_in_the_configuration_is_named() {
+    fn lists_only_configuration_changes() {
         let element = |path: &str| ElementChange { change: "modify".into(), path: path.into() };
         let own = "/cib/configuration/resources/primitive[@id='vip']";
         let elements = vec![element("/cib/status/node_state[@id='1']"), element(own)];

@@ -187,7 +187,7 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn the_role_on_a_node_is_that_of_the_instance_there() {
+    fn reports_role_of_local_instance() {
         let view = view_of(recorded::cib());
         let role = |id: &str, node: &str| role_on(&view, id, node);
         assert_eq!(role("db-clone", "node1"), Some(Some(Role::Promoted)));

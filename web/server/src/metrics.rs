@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metrics_tell_the_state_of_the_cluster() {
+    fn metrics_report_cluster_state() {
         let text = recorded_text();
         for line in [
             "systole_up 1.0",
@@ -549,7 +549,7 @@ mod tests {
         drbd_al_writes drbd_bm_writes drbd_upper_pending drbd_lower_pending drbd_quorum drbd_split_brain";
 
     #[test]
-    fn what_the_exporter_has_is_there_under_the_same_names() {
+    fn provides_all_ha_cluster_exporter_metrics() {
         let text = recorded_text();
         let known = names(&text);
         for name in PUBLISHED.split(' ').map(|name| format!("ha_cluster_{name}")) {
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_cluster_the_metrics_say_so() {
+    fn reports_down_without_a_cluster() {
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "nobody listens");
         let text = without_cluster(&problem).unwrap();
         assert!(text.contains("\nsystole_up 0.0\n") && text.ends_with("# EOF\n"), "{text}");

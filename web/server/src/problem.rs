@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_says_whose_fault_it_is() {
+    fn status_distinguishes_client_and_server_errors() {
         let of = |code| {
             let error = crm_ipc::Error::Failed { code, reason: "why".to_owned() };
             let problem = Problem::from(anyhow::Error::from(error).context("what"));

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn each_transition_is_told_by_one_node_also_if_its_dc_was_lost() {
+    fn each_transition_is_exported_once_even_after_dc_loss() {
         let all = [
             transition(1, "n1", Outcome::Complete),
             transition(2, "n2", Outcome::Lost),
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_looked_at_twice_even_if_the_record_has_moved_on() {
+    fn nothing_is_processed_twice_after_history_rotates() {
         let all = [1, 2, 3].map(|number| transition(number, "n1", Outcome::Complete));
         let position = |ended_ms, id: &str| Last { ended_ms, id: id.to_owned() }.position(&all);
         assert_eq!(position(250, "2-abcd"), 2);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_traces_make_room_for_new_ones() {
+    fn full_queue_drops_oldest_traces() {
         let mut waiting: VecDeque<String> = ["aaaa", "bbb", "cc"].map(str::to_owned).into();
         assert_eq!((make_room(&mut waiting, 9), waiting.len()), (0, 3));
         assert_eq!((make_room(&mut waiting, 8), waiting.len()), (1, 2));

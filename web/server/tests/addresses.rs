@@ -60,7 +60,7 @@ impl Drop for Server {
 }
 
 #[test]
-fn what_is_described_exists_and_needs_a_login() {
+fn documented_routes_exist_and_require_login() {
     let server = Server::start();
     let text = server.ask("GET", "/api/v1/openapi.json").body;
     let document: Value = serde_json::from_str(&text).unwrap();
@@ -90,7 +90,7 @@ fn what_is_described_exists_and_needs_a_login() {
 }
 
 #[test]
-fn what_does_not_exist_is_a_problem_with_a_remedy() {
+fn unknown_route_returns_problem_with_remedy() {
     let response = Server::start().ask("GET", "/api/v2");
     assert_eq!(response.status, 404);
     assert!(response.headers.contains("\r\ncontent-type: application/problem+json"));

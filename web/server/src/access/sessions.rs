@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn who_logs_in_again_and_again_ends_only_his_own_sessions() {
+    fn repeated_logins_evict_only_own_sessions() {
         let (mut sessions, start) = (Sessions::default(), Instant::now());
         let bob = sessions.begin("bob", start).unwrap();
         let first = sessions.begin("ann", start).unwrap();

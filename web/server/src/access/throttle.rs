@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_further_failure_takes_longer() {
+    fn delay_grows_with_each_failure() {
         let (mut throttle, mut now) = (Throttle::default(), Instant::now());
         let from = IpAddr::from([10, 0, 0, 1]);
         let ann = Who::new(from, "ann");
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_addresses_counts_as_one_and_there_are_never_too_many() {
+    fn network_counts_as_one_client_and_table_is_bounded() {
         let (mut throttle, now) = (Throttle::default(), Instant::now());
         let of = |net: u16, host: u16| {
             Who::new(IpAddr::from([0x2001, 0xdb8, 0, net, 0, 0, 0, host]), "ann")

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_metadata_of_an_agent_has_the_form_that_is_described() {
+    fn agent_metadata_matches_schema() {
         let text = "<resource-agent name=\"x\"><shortdesc>An example</shortdesc><parameters><parameter \
                     name=\"ip\" required=\"1\"><content type=\"string\" default=\"::1\"/></parameter>\
                     </parameters><actions><action name=\"monitor\" interval=\"10s\"/></actions>\

@@ -164,7 +164,7 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn a_part_is_created_and_changed_in_words() {
+    fn creates_and_updates_entries_from_text() {
         let cib = recorded::cib();
         let new = |text: &str| New { text: text.to_owned() }.creation(&cib);
         let created = new("alert mail /bin/mail from=cluster recipient root@example.org");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_neither_shown_nor_replaced_by_what_stands_for_them() {
+    fn passwords_are_masked_and_not_overwritten_by_the_mask() {
         let (cib, text) =
             (recorded::cib(), "primitive mail ocf:test:mail user=ann password=s3cret");
         let cib = after(&cib, &New { text: text.to_owned() }.creation(&cib).unwrap()).unwrap();

@@ -76,7 +76,7 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn relations_and_fail_counts_have_the_form_that_is_described() {
+    fn relations_and_fail_counts_match_schema() {
         let cib = recorded::cib();
         let told: Relations = shape(&relations::of(&cib, "db").unwrap()).unwrap();
         assert_eq!(told.within, ["db-clone"]);

@@ -50,7 +50,7 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn only_parameters_with_a_value_elsewhere_are_named() {
+    fn lists_only_externally_stored_parameters() {
         let cib = recorded::cib();
         let pairs = [format!("password={MARK}"), "user=ann".to_owned()];
         let change = resource::set(&cib, "db", "instance_attributes", &pairs).unwrap().unwrap();

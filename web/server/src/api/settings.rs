@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_have_the_form_that_is_described() {
+    fn settings_match_schema() {
         let all: Vec<Setting> = shape(&crm_settings::all()).unwrap();
         let policy = all.iter().find(|setting| setting.name == "no-quorum-policy").unwrap();
         assert!(policy.choices.iter().any(|choice| choice == "freeze"), "{policy:?}");

@@ -126,7 +126,7 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn a_ticket_is_granted_only_by_somebody_who_has_checked() {
+    fn grant_requires_confirmation() {
         let cib = recorded::cib();
         assert!(all(&cib).is_empty());
         let grant = |i_have_checked| plan(&cib, "north", &Order::Grant { i_have_checked });

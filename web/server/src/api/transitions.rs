@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recorded_transition_has_the_form_that_is_described() {
+    fn recorded_transition_matches_schema() {
         let entry = serde_json::json!({
             "kind": "transition", "id": "1-a", "at_ms": 1, "ended_ms": 2, "dc": "n1", "reason": "a failure",
             "configuration": "0.12", "input": null, "outcome": "complete", "why": null, "planned": 1, "left": 0,

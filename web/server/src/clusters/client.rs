@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_in_the_words_of_the_server() {
+    fn error_includes_server_message() {
         let problem = Problem::new(StatusCode::UNAUTHORIZED, "the API token is not valid here");
         let body = serde_json::to_vec(&problem.remedy("create\none")).unwrap();
         let said = read(401, &body).unwrap_err();

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place() {
+    fn errors_include_location() {
         let files = "token_file = /t\nca_file = /c";
         for (text, expected) in [
             ("url = https://a".to_owned(), "line 1: a cluster's name has to come first"),

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_and_connections_have_the_names_of_the_exporter() {
+    fn metric_names_match_exporter() {
         let (mut registry, mut text) = (Registry::default(), String::new());
         register(&mut registry, &recorded());
         encode(&mut text, &registry).unwrap();

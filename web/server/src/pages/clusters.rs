@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_sentence_names_the_clusters_that_need_attention() {
+    fn summary_names_clusters_that_need_attention() {
         let row = |name: &str, tone| Row::unknown(name, "/", tone, "");
         let (good, busy) = (|| row("a", Tone::Good), || row("b", Tone::Busy));
         let told = |rows: &[Row]| together(rows);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_does_not_answer_is_shown_with_the_reason_and_since_when() {
+    fn unreachable_cluster_shows_reason_and_time() {
         let known = Known { heard: None, silent: Some((86_400, "it is off".to_owned())) };
         let row = Row::of_other("berlin".to_owned(), "https://a", known);
         assert!(row.verdict.contains("no answer since 1970-01-0"), "{row:?}");

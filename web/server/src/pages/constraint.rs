@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constraints_are_told_as_sentences() {
+    fn describes_constraints_as_sentences() {
         let text = r#"<cib><configuration><constraints>
             <rsc_location id="cli-prefer-vip" rsc="vip" node="n1" score="INFINITY"/>
             <rsc_location id="l" rsc="vip" node="n2" score="-50"/>

@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn actions_have_their_place_in_the_whole_time() {
+    fn positions_actions_on_timeline() {
         let action = |name: &str, at_ms, ran_ms| Action {
             at_ms,
             action: name.to_owned(),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_all_nodes_are_in_the_order_of_their_times() {
+    fn merges_node_logs_by_time() {
         let line = |at_ms| LogLine { at_ms, level: "info".to_owned(), text: String::new() };
         let log = |node: &str, times: &[u64], lacks: Option<&str>| NodeLog {
             node: node.to_owned(),

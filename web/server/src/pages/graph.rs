@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constraints_connect_resources_that_stand_on_their_own() {
+    fn edges_connect_top_level_resources() {
         let text = r#"<cib><configuration><resources><group id="g"><primitive id="a"/><primitive id="b"/>
             </group><primitive id="c"/><clone id="d"><primitive id="e"/></clone></resources><constraints>
             <rsc_order id="1" first="a" then="c"/><rsc_order id="2" first="a" then="b"/>

@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_sentence_says_what_matters_most() {
+    fn summary_reports_most_severe_problem() {
         let vip = || resource("vip", "ocf:heartbeat:IPaddr2", "Started", Vec::new());
         let web = |state| resource("web", "systemd:nginx", state, Vec::new());
         let well = "All is well: 2 nodes online, 2 resources running.";

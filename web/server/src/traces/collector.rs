@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn the_option_comes_before_the_variables_and_those_for_traces_before_the_general_ones() {
+    fn option_overrides_trace_variables_which_override_general_ones() {
         let all = [("ENDPOINT", "http://general:4318/"), ("TRACES_ENDPOINT", "https://traces/in")];
         let uri = |option, variables| collector(option, variables).unwrap().uri.to_string();
         assert_eq!(uri(Some("http://own:4318"), &all), "http://own:4318/v1/traces");
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_protocol_says_is_sent_again() {
+    fn retries_only_retryable_statuses() {
         for (status, answer, again) in [
             (200, "", None),
             (200, "{}", None),

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_depends_on_others_is_below_them() {
+    fn dependents_are_placed_below() {
         let edges =
             [(0, 1, Kind::After), (1, 2, Kind::With), (0, 2, Kind::After), (3, 0, Kind::Apart)];
         assert_eq!(rows(4, &edges), [vec![0, 3], vec![1], vec![2]]);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_and_crowds_have_a_place_as_well() {
+    fn handles_cycles_and_wide_rows() {
         let circle = [(0, 1, Kind::After), (1, 0, Kind::After)];
         let members: usize = rows(2, &circle).iter().map(Vec::len).sum();
         assert_eq!(members, 2);
