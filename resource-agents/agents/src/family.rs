@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_id_is_another_family() {
+    fn reused_pid_is_not_a_member() {
         let all = [process(10, 1, 10, 800), process(11, 10, 10, 801)];
         assert_eq!(Family::new(10, 500).living(&all), [0; 0]);
         assert!(Family::from_record("10 500 earlier", "now").is_none());

@@ -12,7 +12,7 @@ fn check(agent: &str, action: &str, variables: &[(&str, &str)], expected: ExitCo
 }
 
 #[test]
-fn names_come_from_the_folder() {
+fn agent_name_requires_provider_directory() {
     let name = |path: &str| name_from_path(Path::new(path));
     assert_eq!(name("/usr/lib/ocf/resource.d/systole/vip"), Some("vip"));
     assert_eq!(name("systole/dummy"), Some("dummy"));
@@ -122,7 +122,7 @@ fn running_resources_are_found_and_stopped_with_invalid_parameters() {
 }
 
 #[test]
-fn dummy_life() {
+fn dummy_lifecycle() {
     let folder = std::env::temp_dir().join(format!("systole-agents-{}", std::process::id()));
     let state = folder.join("dummy.state");
     let state = ("OCF_RESKEY_state", state.to_str().unwrap());

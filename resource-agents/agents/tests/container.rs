@@ -138,13 +138,13 @@ fn remove_groups(docker: &OsStr, ids: &str) {
 
 #[test]
 #[ignore = "needs root, podman, docker and busybox-static"]
-fn a_container_lives_and_dies_with_podman() {
+fn container_lifecycle_with_podman() {
     lives_and_dies("podman");
 }
 
 #[test]
 #[ignore = "needs root, podman, docker and busybox-static"]
-fn a_container_lives_and_dies_with_docker() {
+fn container_lifecycle_with_docker() {
     lives_and_dies("docker");
 }
 

@@ -52,7 +52,7 @@ impl Place {
 
 #[test]
 #[ignore = "needs root, iproute2 and ping"]
-fn neighbours_follow_at_once() {
+fn neighbours_learn_of_move_immediately() {
     let place = Place::new();
     for ip in ["10.77.0.50", "fd77::50"] {
         place.hosts.power_on("one").unwrap();

@@ -139,7 +139,7 @@ fn vip_starts_fast_and_keeps_its_siblings() {
 
 #[test]
 #[ignore = "needs root and resource-agents"]
-fn vip_refuses_what_cannot_work() {
+fn vip_rejects_unusable_configurations() {
     let test = || {
         let mut netlink = own_network();
         let installed = Installed::new("vip-refuse");

@@ -91,7 +91,7 @@ fn veth_bridge_addresses_routes() {
 
 #[test]
 #[ignore = "needs root"]
-fn removed_addresses_and_those_of_an_interface_that_goes_down_are_reported() {
+fn reports_address_loss_on_removal_and_link_down() {
     in_own_namespace(|| {
         let mut netlink = Netlink::open().unwrap();
         netlink.add_bridge("sw0").unwrap();
@@ -131,7 +131,7 @@ fn removed_addresses_and_those_of_an_interface_that_goes_down_are_reported() {
 
 #[test]
 #[ignore = "needs root"]
-fn missing_link_is_named() {
+fn error_names_missing_link() {
     in_own_namespace(|| {
         let mut netlink = Netlink::open().unwrap();
         assert!(netlink.link("nope0").unwrap().is_none());

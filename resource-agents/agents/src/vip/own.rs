@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn own_addresses_are_told_from_virtual_ones() {
+    fn distinguishes_own_from_virtual_addresses() {
         let primary = address(2, "10.0.0.1/24");
         let secondary = Address { secondary: true, ..address(2, "10.0.0.9/24") };
         let kernel = Route { preferred_source: Some(primary.ip), ..route(2, "10.0.0.0/24", None) };

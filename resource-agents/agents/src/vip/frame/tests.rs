@@ -25,7 +25,7 @@ fn arp_frames_byte_for_byte() {
 }
 
 #[test]
-fn claims_are_seen_and_own_frames_are_not() {
+fn detects_claims_and_ignores_own_frames() {
     let other = [2, 0, 0, 0, 0, 9];
     let claim = arp(Arp::AnnounceReply, other, IP);
     assert_eq!(claimed_by(&claim, IP, MAC), Some(other));
@@ -38,7 +38,7 @@ fn claims_are_seen_and_own_frames_are_not() {
 }
 
 #[test]
-fn advertisement_is_whole_and_sums_to_zero() {
+fn advertisement_is_complete_with_valid_checksum() {
     let ip: Ipv6Addr = "fd00::5".parse().unwrap();
     let frame = advertisement(MAC, ip);
     assert_eq!(hex(&frame[..22]), "33330000000102000000002a86dd6000000000203aff");

@@ -82,7 +82,7 @@ fn the_narrowest_network_wins() {
 }
 
 #[test]
-fn a_given_netmask_stays() {
+fn configured_netmask_is_kept() {
     check("10.1.3.4", None, Some(32), Ok("eth1/32"));
 }
 
@@ -107,7 +107,7 @@ fn loopback_and_interfaces_that_are_down_are_not_chosen() {
 }
 
 #[test]
-fn a_given_interface_stays() {
+fn configured_interface_is_kept() {
     check("10.1.3.4", Some("eth0"), None, Ok("eth0/8"));
     check("198.51.100.1", Some("eth0"), None, Ok("eth0/32"));
     check("2001:db8::1", Some("eth0"), None, Ok("eth0/128"));
