@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_and_line_ends_are_normalized() {
+    fn normalizes_boms_and_line_endings() {
         reads(b"", "");
         reads(b"\xef\xbb\xbfa\r\nb \\\r\n\xef\xbb\xbfc\r", "a\nb \\\nc");
         reads(b"a\rb\r", "a\nb\n");
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn utf16_is_read_in_both_orders_with_and_without_a_mark() {
+    fn reads_utf16_in_both_orders_with_and_without_bom() {
         for order in [u16::to_le_bytes, u16::to_be_bytes] {
             reads(&utf16("\u{feff}Büro 𝄞\r\n", order), "Büro 𝄞\n");
             reads(&utf16("a=ü\n", order), "a=ü\n");

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_cut_between_characters() {
+    fn truncates_at_character_boundary() {
         assert_eq!(shortened("aüüü", 7), "aüüü");
         assert_eq!(shortened("aüüü", 5), "a...");
     }

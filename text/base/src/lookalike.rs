@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_within_a_value_are_meant_and_spaces_are_not() {
+    fn flags_spaces_but_not_quotes_within_values() {
         let found = |value| Lookalike::in_value(value).map(|found| found.to_string());
         assert_eq!(found("Büro’s “main” server"), None);
         assert_eq!(found("“a”").unwrap(), "a typographic quote (U+201C)");

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_type_is_blanked_so_that_positions_stay() {
+    fn blanking_doctype_preserves_positions() {
         for doctype in [
             "<!DOCTYPE cib>",
             "<!DOCTYPE cib SYSTEM \"a>ü.dtd\">",
