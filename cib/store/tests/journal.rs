@@ -1,5 +1,5 @@
-//! The journal of a CIB, whole and damaged: what is read is always a state that the CIB has been in,
-//! and never an older one than the last whole line says.
+//! Recovery from intact and damaged journals. The result is always a past state of the CIB, and never older
+//! than the last complete line.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ struct Node {
     former: Option<disk::Files>,
     journal: Vec<u8>,
     tail: Tail,
-    /// The lengths of the journal at which a write was over, and the CIB that it then stored.
+    /// The journal length after each completed write, with the CIB stored at that point.
     states: Vec<(usize, String)>,
 }
 
@@ -93,7 +93,7 @@ impl Node {
         disk::recover(&self.xml.xml, &self.xml.sig, journal).expect("cib.xml is whole")
     }
 
-    /// Lets time pass until nothing is due.
+    /// Advances time until no timer is pending.
     fn rest(&mut self) {
         while let Some(at) = self.store.poll_timeout() {
             self.now = at;
@@ -123,7 +123,7 @@ fn with_changes() -> Node {
 }
 
 #[test]
-fn changes_go_to_the_journal_and_the_whole_cib_follows_at_rest() {
+fn changes_are_journaled_and_checkpointed_when_idle() {
     let mut node = with_changes();
     assert_eq!(node.states.len(), 5, "the whole CIB, and four changes");
     assert!(!node.journal.is_empty());
@@ -138,7 +138,7 @@ fn changes_go_to_the_journal_and_the_whole_cib_follows_at_rest() {
 }
 
 #[test]
-fn during_a_stream_of_changes_the_whole_cib_follows_within_seconds() {
+fn checkpoints_within_seconds_under_load() {
     let mut node = with_changes();
     let before = node.xml.clone();
     for id in 10..40 {
@@ -152,7 +152,7 @@ fn during_a_stream_of_changes_the_whole_cib_follows_within_seconds() {
 
 /// A crash may leave any part of the last write, and blocks of a file that were never written.
 #[test]
-fn of_a_journal_cut_at_any_byte_all_whole_writes_are_read() {
+fn truncated_journal_replays_all_complete_writes() {
     let node = with_changes();
     for length in 0..=node.journal.len() {
         let cut = &node.journal[..length];
@@ -166,7 +166,7 @@ fn of_a_journal_cut_at_any_byte_all_whole_writes_are_read() {
 }
 
 #[test]
-fn a_damaged_byte_anywhere_costs_nothing_that_is_before_it() {
+fn corrupt_byte_preserves_earlier_entries() {
     let node = with_changes();
     let header = node.xml.sig.len() + 1;
     for at in 0..node.journal.len() {
@@ -186,7 +186,7 @@ fn a_damaged_byte_anywhere_costs_nothing_that_is_before_it() {
 }
 
 #[test]
-fn a_journal_counts_only_for_the_file_that_it_continues() {
+fn journal_applies_only_to_its_base_file() {
     let mut node = with_changes();
     let (old, journal) = (node.xml.clone(), node.journal.clone());
     node.rest();
@@ -197,20 +197,20 @@ fn a_journal_counts_only_for_the_file_that_it_continues() {
         (text(&found.stored), found.journal)
     };
     let now = text(node.store.doc());
-    // A crash came between the renames of both files.
+    // Crash between the renames of the two files.
     assert_eq!(
         read(&old, &sig),
         (now.clone(), Found::Changes { made: 4, unreadable: 0, lost: false })
     );
-    // A crash came before the journal was emptied.
+    // Crash before the journal was emptied.
     assert_eq!(read(&node.xml, &sig), (now.clone(), Found::Nothing));
-    // Somebody has put another file there.
+    // The file was replaced manually.
     assert_eq!(read(&node.xml, &[]), (now, Found::Foreign));
 }
 
-/// Lines of an earlier journal behind those of a later one.
+/// Stale lines of an earlier journal follow those of a later one.
 #[test]
-fn what_an_earlier_journal_has_left_in_the_file_is_not_read() {
+fn stale_journal_lines_are_ignored() {
     let mut node = with_changes();
     let earlier = node.journal.clone();
     node.rest();
@@ -225,7 +225,7 @@ fn what_an_earlier_journal_has_left_in_the_file_is_not_read() {
     }
 }
 
-/// What is written describes each change exactly, also where elements have no id.
+/// The journal describes each change exactly, even for elements without an id.
 #[test]
 fn changes_of_every_kind_are_stored_exactly() {
     let mut node = with_changes();
@@ -278,7 +278,7 @@ fn a_large_change_is_written_as_a_whole_cib() {
     assert_eq!(text(&stored), text(node.store.doc()));
 }
 
-/// A stored file has a comment with the term, and somebody may load it.
+/// A stored file contains the term comment, and a user may load such a file.
 #[test]
 fn changes_after_a_stored_file_was_loaded_are_read() {
     let mut node = with_changes();

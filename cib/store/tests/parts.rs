@@ -1,4 +1,4 @@
-//! How a CIB that is too long for one message reaches another member.
+//! Transfer of a CIB that is too large for one message.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use cib_store::{Effect, Input, Message, Setup, Store};
 use cib_xml::{Doc, Style};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-/// In the middle of a character of two bytes.
+/// Chosen to split a two-byte character.
 const PART_MAX: usize = 999;
 
 /// Two members on a perfect ring, whose disks respond immediately.
@@ -70,7 +70,7 @@ impl Pair {
 }
 
 #[test]
-fn a_cib_that_is_longer_than_a_message_reaches_a_member_that_returns() {
+fn multi_part_cib_reaches_rejoining_member() {
     let mut cib = cib_store::empty_cib();
     cib.set_attr(cib.root_id(), "epoch", "5");
     let status = cib.root().child("status").expect("it has one").id();

@@ -1,5 +1,5 @@
-//! One replica among three members whose messages the test makes up: what it says when they, or its disk,
-//! say nothing, or nothing that can be read.
+//! One replica in a three-member view with scripted messages. Tests its reaction to silent members,
+//! unreadable messages and a hung disk.
 
 use cib_store::{Effect, Input, Message, Setup, Store, Version};
 use membership_base::{Instant, NodeId, View};
@@ -29,7 +29,7 @@ fn first_of_three() -> (Store, Message) {
 }
 
 #[test]
-fn a_cib_that_cannot_be_read_is_said_and_ends_only_who_is_alone_with_it() {
+fn unreadable_cib_is_logged_and_fatal_only_if_others_can_read_it() {
     for all in [true, false] {
         let (mut store, own) = first_of_three();
         let Message::State(mine) = &own else { panic!("{own:?}") };
@@ -70,7 +70,7 @@ fn a_cib_that_cannot_be_read_is_said_and_ends_only_who_is_alone_with_it() {
 }
 
 #[test]
-fn a_member_that_does_not_say_what_it_has_is_named_and_asked_again() {
+fn missing_member_state_is_logged_and_requested_again() {
     let (mut store, own) = first_of_three();
     store.handle(NOW, Input::Delivered { sender: NodeId(1), message: own.clone() });
     store.handle(NOW, Input::Delivered { sender: NodeId(2), message: own.clone() });
@@ -89,7 +89,7 @@ fn a_member_that_does_not_say_what_it_has_is_named_and_asked_again() {
 
 /// A disk can hang forever without reporting an error.
 #[test]
-fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
+fn hung_write_fails_if_other_disks_work() {
     let (mut store, own) = first_of_three();
     let hear = |store: &mut Store, node, message| {
         store.handle(NOW, Input::Delivered { sender: NodeId(node), message });
@@ -106,7 +106,7 @@ fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
     };
     let effects = [1, 2, 3].map(|node| hear(&mut store, node, own.clone())).concat();
     assert!(effects.iter().any(|e| matches!(e, Effect::Persist { .. })), "{effects:?}");
-    // Their disks may have begun to hang just after that.
+    // The other members' disks may have hung right after these writes.
     for (node, epoch) in [(2, 0), (3, 0), (2, 1), (3, 1)] {
         hear(&mut store, node, wrote(epoch));
     }
@@ -114,7 +114,7 @@ fn a_write_that_does_not_end_counts_as_failed_if_others_can_write() {
     let [Effect::Warning(text)] = &effects[..] else { panic!("{effects:?}") };
     assert!(text.contains("has not completed a write"), "{text}");
     assert!(wait(&mut store).is_empty());
-    // One of three is not enough to go on.
+    // One working disk of three is not enough to continue.
     hear(&mut store, 2, wrote(2));
     assert!(wait(&mut store).is_empty());
     [2, 3].into_iter().for_each(|node| drop(hear(&mut store, node, wrote(3))));

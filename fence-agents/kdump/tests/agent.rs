@@ -8,13 +8,13 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// What `fence_kdump_send` sends.
+/// The message that `fence_kdump_send` sends.
 const MESSAGE: [u8; 8] = [0x40, 0x2a, 0x30, 0x1b, 1, 0, 0, 0];
 /// Where the tests unpack the package fence-agents.
 const SENDER: &str =
     "/var/cache/systole-tests/fence-agents/usr/libexec/fence-agents/fence_kdump_send";
 
-/// A port that nobody uses at the moment.
+/// A currently unused port.
 fn free_port() -> u16 {
     UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
@@ -30,14 +30,14 @@ fn start(options: &str) -> Child {
     child
 }
 
-/// Its exit code, and what it has said.
+/// Waits for the agent and returns its exit code and output.
 fn end(child: Child) -> (i32, String) {
     let output = child.wait_with_output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
 
-/// Sends until the agent has ended: it may have yet to listen.
+/// Sends repeatedly until the agent exits, since it may not be listening yet.
 fn send_until_end(child: &mut Child, from: &str, to: u16, message: &[u8]) {
     let socket = UdpSocket::bind((from, 0)).unwrap();
     while child.try_wait().unwrap().is_none() {
@@ -56,7 +56,7 @@ fn wait_until_listening(child: &mut Child, node: [u8; 4], port: u16) {
 }
 
 #[test]
-fn only_the_node_itself_is_believed() {
+fn accepts_messages_only_from_the_target() {
     let longer = [&MESSAGE[..], &[0]].concat();
     for (from, message, expected) in [
         ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 writes a crash dump")),
@@ -76,7 +76,7 @@ fn only_the_node_itself_is_believed() {
 }
 
 #[test]
-fn a_node_that_writes_a_dump_is_heard_while_another_one_is_waited_for_in_vain() {
+fn detects_dump_while_waiting_for_another_node() {
     let port = free_port();
     let options = |node: u8| format!("nodename=127.0.0.{node}\nipport={port}\ntimeout=60\n");
     let [mut silent, mut writes] = [3, 4].map(|node| start(&options(node)));
@@ -91,15 +91,15 @@ fn a_node_that_writes_a_dump_is_heard_while_another_one_is_waited_for_in_vain() 
 }
 
 #[test]
-fn an_unknown_node_is_named_with_a_remedy() {
+fn reports_unknown_node_with_remedy() {
     let (code, said) = end(start("nodename=no-such-node.invalid\ntimeout=1\n"));
     assert!(code == 1 && said.contains("/etc/hosts"), "{said}");
 }
 
-/// The program that a crashed node runs.
+/// `fence_kdump_send` is the program that a crashed node runs.
 #[test]
 #[ignore = "needs the package fence-agents"]
-fn a_message_of_fence_kdump_send_is_understood() {
+fn accepts_fence_kdump_send_message() {
     for node in ["127.0.0.1", "::1"] {
         let port = free_port().to_string();
         let agent = start(&format!("nodename={node}\nipport={port}\ntimeout=60\n"));

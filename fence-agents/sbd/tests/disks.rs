@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const TIMES: Timeouts = Timeouts { watchdog_s: 5, allocate_s: 0, loop_s: 1, msgwait_s: 1 };
 
-/// A folder with initialized disks, on which `node1` has a slot.
+/// A directory with initialized disks on which `node1` has a slot.
 fn disks(count: usize) -> (TempDir, Vec<PathBuf>) {
     let folder = tempfile::tempdir().unwrap();
     let paths: Vec<PathBuf> = (0..count).map(|n| folder.path().join(n.to_string())).collect();
@@ -28,7 +28,7 @@ fn message(path: &Path) -> Mail {
 }
 
 #[test]
-fn each_node_has_one_slot_whatever_the_case_of_its_name() {
+fn slot_lookup_is_case_insensitive() {
     let (_folder, paths) = disks(1);
     let mut disk = Disk::open(&paths[0]).unwrap();
     assert_eq!(disk.header().timeouts, TIMES);
@@ -62,15 +62,15 @@ fn a_message_needs_a_majority_of_the_disks() {
     paths[1] = folder.path().join("missing-too");
     let failure = send(&paths, "node1", Message::Test, "node2").unwrap_err();
     assert_eq!((failure.written, failure.disks, failure.reasons.len()), (1, 3, 2), "{failure}");
-    // A node that finds it later would end for nothing.
+    // A node that found the message later would self-fence needlessly.
     assert!(send(&paths, "node1", Message::Reset, "node2").is_err());
     assert_eq!(message(&paths[0]), Mail::default());
-    // With two disks, a node goes on if it reads either of them.
+    // With two disks, a node continues if it can read either.
     assert!(send(&paths[..2], "node1", Message::Test, "node2").is_err());
 }
 
 #[test]
-fn a_node_that_says_when_it_ends_is_not_waited_for_any_longer() {
+fn receipt_shortens_the_wait() {
     let (_folder, paths) = disks(1);
     Disk::create(&paths[0], Timeouts { msgwait_s: 100_000, ..TIMES })
         .unwrap()
@@ -95,7 +95,7 @@ fn a_node_that_says_when_it_ends_is_not_waited_for_any_longer() {
 fn a_message_that_is_removed_by_mistake_is_written_again() {
     let (_folder, paths) = disks(1);
     let path = paths[0].clone();
-    // It was about to remove another one.
+    // Simulates a node that was about to clear an earlier message.
     let node = thread::spawn(move || {
         while message(&path).message != Message::Reset {
             sleep(Duration::from_millis(10));
@@ -108,7 +108,7 @@ fn a_message_that_is_removed_by_mistake_is_written_again() {
 }
 
 #[test]
-fn the_agent_fences_and_tells_the_state() {
+fn agent_fences_and_reports_status() {
     let (_folder, paths) = disks(2);
     let devices = format!("--devices={},{}", paths[0].display(), paths[1].display());
     let agent = |words: &[&str]| {
@@ -122,7 +122,7 @@ fn the_agent_fences_and_tells_the_state() {
     assert_eq!(agent(&["-o", "on", "--port", "node1"]), 0);
     assert_eq!(message(&paths[1]).message, Message::Clear);
     assert_eq!((agent(&["-o", "monitor"]), agent(&["-o", "list"])), (0, 0));
-    // Options without a value leave the next one alone.
+    // A flag does not consume the next argument.
     assert_eq!(agent(&["--verbose", "--action=status", "--plug=node1"]), 0);
     assert_eq!(agent(&["--help", "--plug=node1"]), 0);
     assert_eq!(message(&paths[1]).message, Message::Clear);

@@ -1,4 +1,4 @@
-//! What a node says to its witness, by its configuration.
+//! Tests the messages that a node sends to its witness for a given configuration.
 
 #![allow(clippy::unwrap_used)]
 
@@ -53,7 +53,7 @@ fn sent(effects: &[Effect]) -> Vec<Message> {
     effects.iter().filter_map(message).collect()
 }
 
-/// A node that has connected, and what it does once the witness has said whether it uses TLS.
+/// A connected client and its effects after the witness has announced its TLS mode.
 fn greeted(settings: Settings, tls: Tls) -> (Client, Vec<Effect>) {
     let mut client = Client::new(settings);
     client.handle(NOW, Input::Ring { ring: RING, members: vec![NodeId(1)] });
@@ -64,14 +64,14 @@ fn greeted(settings: Settings, tls: Tls) -> (Client, Vec<Effect>) {
     (client, effects)
 }
 
-/// What the node does when the witness accepts it.
+/// The client's effects when the witness accepts it.
 fn accept(client: &mut Client) -> Vec<Effect> {
     let algorithms = vec![Algorithm::FfSplit, Algorithm::Lms];
     hear(client, Message::InitReply { error: ErrorCode::NONE, algorithms })
 }
 
 #[test]
-fn tls_is_used_if_both_sides_have_it_and_nothing_is_said_without_it_if_one_requires_it() {
+fn negotiates_tls_and_enforces_required_mode() {
     use Tls::{Off, On, Required};
     for (ours, expected) in [
         (Off, ["clear", "clear", "closed"]),
@@ -92,7 +92,7 @@ fn tls_is_used_if_both_sides_have_it_and_nothing_is_said_without_it_if_one_requi
 }
 
 #[test]
-fn the_witness_is_told_how_to_break_ties() {
+fn sends_tie_breaker_to_witness() {
     for (tie_breaker, keep) in [(TieBreaker::Highest, true), (TieBreaker::Node(NodeId(2)), false)] {
         let settings = Settings { tie_breaker, keep_active: keep, ..settings() };
         let (mut client, effects) = greeted(settings, Tls::Off);
@@ -105,7 +105,7 @@ fn the_witness_is_told_how_to_break_ties() {
 }
 
 #[test]
-fn checks_precede_each_membership_and_regular_ones_are_reported_if_their_result_changes() {
+fn heuristics_run_before_membership_and_report_changes() {
     let [timeout, sync_timeout, pause] = [1, 2, 3].map(Duration::from_secs);
     let reported = |effects: &[Effect]| {
         sent(effects).into_iter().find_map(|message| match message {

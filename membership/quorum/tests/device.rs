@@ -1,4 +1,4 @@
-//! The votes of a quorum device.
+//! Tests for quorum device votes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,7 +12,7 @@ const NOW: Instant = Instant(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RING: u64 = 1024;
 
-/// `me` of `nodes` nodes with one vote each, and a device with `votes`.
+/// Rules for node `me` in a cluster of `nodes` with one vote each, and a device with `votes`.
 fn rules(me: u32, nodes: u32, votes: u32) -> Rules {
     Rules {
         enabled: true,
@@ -63,7 +63,7 @@ fn one_of_two_nodes_is_quorate_with_the_vote_only() {
 }
 
 #[test]
-fn votes_that_may_linger_give_quorum_but_do_not_prove_that_nobody_else_has_it() {
+fn lingering_votes_give_quorum_but_not_sole_quorum() {
     for may_linger in [false, true] {
         let mut rules = rules(1, 2, 1);
         rules.device = rules.device.map(|device| Device { may_linger, ..device });
@@ -106,7 +106,7 @@ fn a_vote_for_another_ring_does_not_count() {
 }
 
 #[test]
-fn a_member_with_old_rules_hears_of_the_vote_too() {
+fn outdated_member_records_device_votes() {
     let mut counter = Votequorum::new(Rules { device: None, ..rules(1, 4, 1) });
     counter.set_outdated(true);
     assert!(!see(&mut counter, RING, &[1, 2]) && !counter.is_undecided());
@@ -115,7 +115,7 @@ fn a_member_with_old_rules_hears_of_the_vote_too() {
 }
 
 #[test]
-fn who_has_the_vote_can_remove_a_node() {
+fn partition_with_device_vote_can_remove_a_node() {
     let mut counter = counter(1, 3, 1);
     see(&mut counter, RING, &[1, 2]);
     let two = rules(1, 2, 1);
@@ -143,9 +143,9 @@ fn with_lms_nodes_are_added_and_removed_although_the_votes_of_the_device_change(
     }
 }
 
-/// Whatever is allowed: while some nodes have the old rules and others the new ones, no two partitions
-/// have quorum, whichever of them has the votes of the device. Nodes that are only in one of the two
-/// configurations are down or have just started.
+/// During any allowed change, with some nodes on the old rules and some on the new, no two partitions are
+/// quorate, regardless of which holds the device's votes. Nodes in only one of the two configurations are
+/// down or newly started.
 #[test]
 fn no_allowed_change_lets_two_partitions_act() {
     let all = || (2..=5).flat_map(|nodes| [(nodes, 1), (nodes, lms(nodes))]);
@@ -209,7 +209,7 @@ fn a_device_is_added_replaced_and_removed_while_the_nodes_have_a_majority_withou
 }
 
 #[test]
-fn what_was_said_about_a_device_does_not_count_for_the_next_one() {
+fn votes_for_replaced_device_are_discarded() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1, 2]);
     [1, 2].iter().for_each(|member| _ = hear(&mut counter, *member, true));
@@ -226,10 +226,10 @@ fn what_was_said_about_a_device_does_not_count_for_the_next_one() {
     assert_eq!(counter.status().total_votes, 3);
 }
 
-/// The ring breaks while the last node says that it is ready. One has adopted the new witness, the
-/// other has not, and each may get the vote of its own one.
+/// The ring breaks while the last node reports that it is ready. One node has adopted the new witness and the
+/// other has not, so each may get its own witness's vote.
 #[test]
-fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
+fn neither_device_gives_quorum_during_replacement() {
     let [mut old, mut new] = [1, 2].map(|me| counter(me, 2, 1));
     for counter in [&mut old, &mut new] {
         see(counter, RING, &[1, 2]);
@@ -243,7 +243,7 @@ fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
         assert!(!counter.is_quorate() && !counter.is_undecided(), "node {me}");
     }
 
-    // If nobody adopts it, everything is as before.
+    // If no node adopts the change, the old device still counts.
     let mut kept = counter(1, 2, 1);
     see(&mut kept, RING, &[1, 2]);
     kept.prepare(&moved(1, 2, 1));
@@ -254,7 +254,7 @@ fn while_a_device_is_replaced_nobody_is_quorate_by_the_vote_of_either() {
 }
 
 #[test]
-fn waiting_for_the_device_has_an_end() {
+fn device_wait_times_out() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
     let end = counter.poll_timeout().unwrap();
@@ -267,7 +267,7 @@ fn waiting_for_the_device_has_an_end() {
 }
 
 #[test]
-fn nobody_waits_if_the_device_cannot_decide() {
+fn no_wait_if_device_cannot_affect_quorum() {
     let mut five = counter(1, 5, 1);
     assert!(!see(&mut five, RING, &[1, 2]) && !five.is_undecided(), "too few");
     assert!(see(&mut five, RING, &[1, 2, 3, 4]) && !five.is_undecided(), "enough");
@@ -281,7 +281,7 @@ fn with_lms_the_last_node_is_quorate() {
 }
 
 #[test]
-fn a_device_that_changes_its_mind_all_the_time_is_ignored_in_the_end() {
+fn flapping_device_is_eventually_ignored() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
     let changes = (0..2000).filter(|n| hear(&mut counter, 1, n % 2 == 0).is_some()).count();

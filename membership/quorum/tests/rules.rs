@@ -30,21 +30,21 @@ fn ids(list: &[u32]) -> Vec<NodeId> {
     list.iter().copied().map(NodeId).collect()
 }
 
-/// One node's counter sees a view in which all others say the same as it does.
+/// Installs a view on one counter, with all members' attachments equal to its own.
 fn see(counter: &mut Votequorum, members: &[u32]) -> bool {
     let attachment = counter.attachment();
     let all = ids(members).into_iter().map(|m| (m, attachment.clone())).collect();
     counter.view(NOW, 1, &ids(members), &all)
 }
 
-/// Counters of several nodes see one view together and learn what the others know; they must agree.
+/// Installs one view on several counters, marks them up to date and asserts that they agree.
 fn together(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
     let verdict = briefly(counters, members);
     members.iter().for_each(|m| counters.get_mut(m).unwrap().up_to_date());
     verdict
 }
 
-/// The same, but the view ends before they have learned anything.
+/// Like `together`, but the view ends before the nodes have caught up.
 fn briefly(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
     let said = members.iter().map(|m| (NodeId(*m), counters[m].attachment())).collect();
     let ring = 1 + counters.values().map(Votequorum::device_ring).max().unwrap_or(0);
@@ -102,7 +102,7 @@ fn two_node_needs_both_once_and_then_one() {
 }
 
 #[test]
-fn waiting_ends_by_joining_one_that_has_seen_all() {
+fn wait_for_all_ends_on_joining_member_that_saw_all() {
     let r = Rules { wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(!together(&mut all, &[1, 2, 3]), "a majority, but not all seen");
@@ -113,9 +113,9 @@ fn waiting_ends_by_joining_one_that_has_seen_all() {
     assert!(together(&mut all, &[1, 2, 3]), "the others have seen all");
 }
 
-/// The other one may have acted alone while this one was down.
+/// The other node may have acted alone while this one was down.
 #[test]
-fn one_of_two_that_met_the_other_only_briefly_waits_for_it_again() {
+fn two_node_waits_again_after_brief_contact() {
     let r = Rules { two_node: true, wait_for_all: true, ..rules(2) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2]) && together(&mut all, &[1]));
@@ -142,7 +142,7 @@ fn waiting_can_be_cancelled() {
 }
 
 #[test]
-fn one_half_of_an_even_split_goes_on() {
+fn tie_breaker_resolves_even_split() {
     for (breaker, winner, loser) in [
         (TieBreaker::Lowest, [1, 2], [3, 4]),
         (TieBreaker::Highest, [3, 4], [1, 2]),
@@ -154,7 +154,7 @@ fn one_half_of_an_even_split_goes_on() {
     }
 }
 
-/// If it did, both halves would have quorum in the end.
+/// Otherwise both halves would eventually be quorate.
 #[test]
 fn the_next_node_of_a_list_does_not_break_ties_in_place_of_a_lost_one() {
     let r = Rules { tie_breaker: Some(TieBreaker::List(ids(&[3, 1]))), ..rules(4) };
@@ -165,7 +165,7 @@ fn the_next_node_of_a_list_does_not_break_ties_in_place_of_a_lost_one() {
 }
 
 #[test]
-fn the_last_men_stand() {
+fn last_man_standing_keeps_quorum() {
     let window = Duration::from_secs(10);
     let r = Rules { last_man_standing: Some(window), ..rules(5) };
     let mut all = counters(&r);
@@ -187,7 +187,7 @@ fn the_last_men_stand() {
 
 /// The last step needs a tie breaker, as votequorum(5) says.
 #[test]
-fn of_three_nodes_two_stand_and_with_a_tie_breaker_one() {
+fn last_man_standing_needs_tie_breaker_for_one_node() {
     let window = Some(Duration::from_secs(1));
     for tie_breaker in [None, Some(TieBreaker::Lowest)] {
         let last = tie_breaker.is_some();
@@ -204,7 +204,7 @@ fn of_three_nodes_two_stand_and_with_a_tie_breaker_one() {
 }
 
 #[test]
-fn who_missed_the_shrinking_learns_of_it() {
+fn rejoining_node_learns_lowered_expected_votes() {
     let r = Rules { last_man_standing: Some(Duration::from_secs(1)), ..rules(5) };
     let mut all = counters(&r);
     together(&mut all, &[1, 2, 3, 4, 5]);
@@ -218,12 +218,12 @@ fn who_missed_the_shrinking_learns_of_it() {
 }
 
 #[test]
-fn who_is_left_behind_by_the_last_men_does_not_go_on_without_them() {
+fn nodes_excluded_by_last_man_standing_stay_inquorate() {
     let window = Some(Duration::from_secs(1));
     let r = Rules { last_man_standing: window, wait_for_all: true, ..rules(5) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4, 5]));
-    // They are cut off one after the other, and the rest shrinks each time.
+    // Nodes are cut off one at a time, and the remaining partition shrinks each time.
     for left in 3..=5u32 {
         let rest: Vec<u32> = [1, 2, 3, 4].into_iter().filter(|n| *n < 8 - left).collect();
         assert!(!together(&mut all, &[8 - left]), "alone");
@@ -274,7 +274,7 @@ fn at_most_one_partition_is_quorate() {
 }
 
 #[test]
-fn controls_survive_the_wire_and_nonsense_does_not() {
+fn controls_round_trip_and_garbage_is_rejected() {
     for control in [Control::ExpectedVotes(7), Control::CancelWaitForAll, Control::Shrink] {
         assert_eq!(Control::decode(&control.encode()), Some(control));
     }
@@ -283,7 +283,7 @@ fn controls_survive_the_wire_and_nonsense_does_not() {
     }
 }
 
-/// What an exclusive partition knows is known to somebody in every other one that may ever act.
+/// An exclusive partition shares a member with every other partition that can ever act.
 #[test]
 fn any_two_exclusive_partitions_share_a_node_whatever_the_rules() {
     let tie = |breaker| Rules { tie_breaker: Some(breaker), ..rules(4) };
@@ -313,7 +313,7 @@ fn any_two_exclusive_partitions_share_a_node_whatever_the_rules() {
     }
 }
 
-/// What follows when the members of a partition want to adopt other rules.
+/// The result of a partition's attempt to adopt new rules.
 fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, Unsafe> {
     let mut counter = Votequorum::new(old.clone());
     see(&mut counter, members);
@@ -322,7 +322,7 @@ fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, Unsafe> {
 }
 
 #[test]
-fn nodes_come_and_go_one_by_one_while_the_cluster_runs() {
+fn nodes_are_added_and_removed_online_one_at_a_time() {
     for nodes in 3..12 {
         let all: Vec<u32> = (1..=nodes).collect();
         assert_eq!(adoption(&rules(nodes), &all, &rules(nodes + 1)), Ok(true), "{nodes} and one");
@@ -335,7 +335,7 @@ fn nodes_come_and_go_one_by_one_while_the_cluster_runs() {
 }
 
 #[test]
-fn a_change_that_could_cost_or_double_the_quorum_is_refused() {
+fn rejects_changes_risking_quorum_loss_or_split_brain() {
     let refused =
         |old: &Rules, members: &[u32], new: &Rules| adoption(old, members, new).unwrap_err();
     assert_eq!(refused(&rules(3), &[1], &rules(2)), Unsafe::NoQuorum);
@@ -347,7 +347,7 @@ fn a_change_that_could_cost_or_double_the_quorum_is_refused() {
     assert_eq!(adoption(&rules(4), &[1, 2, 3, 4], &tie), Ok(true), "as a step of its own");
 }
 
-/// Only the network or a timeout is to change.
+/// Only network settings or a timeout change.
 #[test]
 fn rules_that_stay_the_same_are_never_refused() {
     let tie = Rules { tie_breaker: Some(TieBreaker::Lowest), ..rules(4) };
@@ -357,8 +357,8 @@ fn rules_that_stay_the_same_are_never_refused() {
     }
 }
 
-/// Whatever is allowed: no set of nodes is quorate by the old rules while one of the others is by
-/// the new ones.
+/// During any allowed change, no two disjoint sets of nodes are quorate, one under the old rules and one
+/// under the new.
 #[test]
 fn no_allowed_change_lets_two_partitions_act() {
     let tie = |on: bool| on.then_some(TieBreaker::Lowest);
@@ -389,7 +389,7 @@ fn no_allowed_change_lets_two_partitions_act() {
     assert!(allowed > 100, "{allowed}");
 }
 
-/// The counters see a view in which `last` has other rules than the rest.
+/// Installs a view in which node `last` has different rules from the rest.
 fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last: u32) {
     let said: BTreeMap<_, _> = members
         .iter()
@@ -404,7 +404,7 @@ fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last
 }
 
 #[test]
-fn a_node_that_adopts_the_rules_of_the_others_waits_for_nobody_they_have_seen() {
+fn adopting_node_inherits_wait_for_all_state() {
     let r = Rules { wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4]) && together(&mut all, &[1, 2, 3]));
@@ -434,7 +434,7 @@ fn a_partition_that_has_shrunk_keeps_quorum_when_a_node_gets_its_configuration()
             all.get_mut(m).unwrap().control(NodeId(1), Control::Shrink);
         }
     }
-    // One has another token timeout, the other one counts votes in another way.
+    // One node has a different token timeout; the other counts votes differently.
     assert!(together(&mut all, &[1, 2, 3]));
     all.insert(4, Votequorum::new(Rules { me: NodeId(4), ..rules(5) }));
     with_outdated(&mut all, &[1, 2, 3, 4], 4);
@@ -456,7 +456,7 @@ fn downscaling() -> BTreeMap<u32, Votequorum> {
     all
 }
 
-/// A node leaves in good order. Returns whether the others are quorate, before and after it has gone.
+/// Makes a node leave cleanly. Returns whether the others are quorate before and after it has gone.
 fn leave(all: &mut BTreeMap<u32, Votequorum>, members: &[u32], node: u32) -> [bool; 2] {
     let control = all.get_mut(&node).unwrap().farewell().expect("the others have to know");
     for member in members {
@@ -467,7 +467,7 @@ fn leave(all: &mut BTreeMap<u32, Votequorum>, members: &[u32], node: u32) -> [bo
 }
 
 #[test]
-fn the_votes_of_nodes_that_leave_in_good_order_are_not_expected() {
+fn clean_leave_lowers_expected_votes() {
     let mut all = downscaling();
     for (members, left, expected) in
         [(&[1, 2, 3, 4, 5][..], 5, 4), (&[1, 2, 3, 4], 4, 3), (&[1, 2, 3], 3, 3)]
@@ -480,14 +480,14 @@ fn the_votes_of_nodes_that_leave_in_good_order_are_not_expected() {
 }
 
 #[test]
-fn the_votes_of_lost_nodes_are_expected_all_the_same() {
+fn node_loss_keeps_expected_votes() {
     let mut all = downscaling();
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(leave(&mut all, &[1, 2, 3], 3), [false, false], "nodes 4 and 5 may be somewhere");
 }
 
 #[test]
-fn a_node_that_has_said_farewell_does_not_act_alone() {
+fn leaving_node_is_not_quorate_alone() {
     let heavy =
         Rules { votes: [(NodeId(1), 3), (NodeId(2), 1), (NodeId(3), 1)].into(), ..rules(3) };
     let mut all = counters(&Rules { expected_votes: 1, allow_downscale: true, ..heavy });
@@ -497,7 +497,7 @@ fn a_node_that_has_said_farewell_does_not_act_alone() {
 }
 
 #[test]
-fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
+fn leaving_member_is_not_counted_for_quorum() {
     let r = Rules { expected_votes: 2, allow_downscale: true, wait_for_all: true, ..rules(4) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4]));
@@ -505,7 +505,7 @@ fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
     for id in 1..=3 {
         all.get_mut(&id).unwrap().control(NodeId(4), control);
     }
-    // Node 4 has not got its own message yet.
+    // Node 4 has not received its own message yet.
     let said: BTreeMap<_, _> = [1, 4].map(|n| (NodeId(n), all[&n].attachment())).into();
     let with_it = all.get_mut(&1).unwrap();
     assert!(!with_it.transitional(&ids(&[1, 4])));
@@ -513,7 +513,7 @@ fn a_node_that_leaves_does_not_tip_the_scales_while_it_is_still_there() {
     assert!(together(&mut all, &[2, 3]), "two of the three that are expected");
 }
 
-/// They do not leave the ring at the same moment. Whoever is last must not be missed afterwards.
+/// The nodes leave the ring at different times. The last one must not remain expected.
 #[test]
 fn nodes_that_leave_together_are_not_expected_afterwards() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(7) };
@@ -521,7 +521,7 @@ fn nodes_that_leave_together_are_not_expected_afterwards() {
     assert!(together(&mut all, &[1, 2, 3, 4, 5, 6, 7]));
     for leaver in 4..=7 {
         let control = all.get_mut(&leaver).unwrap().farewell().unwrap();
-        // The others have not got the last message before the next ring is formed.
+        // The last message is not delivered to the others before the next ring forms.
         for counter in all.values_mut().filter(|_| leaver < 7) {
             counter.control(NodeId(leaver), control);
         }
@@ -535,7 +535,7 @@ fn nodes_that_leave_together_are_not_expected_afterwards() {
     assert_eq!(all[&1].status().expected_votes, 3);
 }
 
-/// Otherwise the votes of a lost node and of the one that is back would be enough for two partitions.
+/// Otherwise the votes of a lost node and of the rejoined one would allow two quorate partitions.
 #[test]
 fn a_node_that_has_left_is_expected_again_once_it_is_back() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(6) };
@@ -549,9 +549,9 @@ fn a_node_that_has_left_is_expected_again_once_it_is_back() {
     assert!(!together(&mut all, &[1, 2, 6]) && !together(&mut all, &[3, 4, 5]));
 }
 
-/// Otherwise three of seven nodes would be enough for it, while the other four go on.
+/// Otherwise three of seven nodes would give it quorum while the other four continue.
 #[test]
-fn a_node_that_was_paused_does_not_decide_who_is_expected() {
+fn paused_node_does_not_determine_expected_nodes() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(7) };
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2, 3, 4, 5, 6, 7]));
@@ -569,9 +569,9 @@ fn a_node_that_was_paused_does_not_decide_who_is_expected() {
     assert!(!together(&mut all, &[3, 6, 7]));
 }
 
-/// An operator has confirmed that they were down. One of those that did run is lost when they come.
+/// An operator confirmed that these nodes were down. One of the running nodes is lost when they join.
 #[test]
-fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
+fn nodes_joining_after_cancelled_wait_become_expected() {
     let r = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(6) };
     let mut all = counters(&r);
     assert!(!together(&mut all, &[1, 2, 3, 4]));
@@ -584,10 +584,9 @@ fn nodes_that_nobody_has_waited_for_are_expected_once_they_are_there() {
     assert!(!together(&mut all, &[1, 2, 3]) && !together(&mut all, &[4, 5, 6]));
 }
 
-/// Whoever is cut off together with nodes that have just started must not outvote the others, who
-/// expect neither.
+/// A node partitioned together with newly started nodes must not outvote the others, which expect neither.
 #[test]
-fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
+fn unexpected_nodes_do_not_make_a_partition_quorate() {
     let mut all = downscaling();
     let rules = Rules { expected_votes: 3, allow_downscale: true, wait_for_all: true, ..rules(5) };
     assert_eq!(leave(&mut all, &[1, 2, 3, 4, 5], 5), [true, true]);
@@ -599,14 +598,14 @@ fn nodes_that_nobody_expects_do_not_make_a_partition_quorate() {
     assert!(together(&mut cut, &[1, 2]) && !together(&mut cut, &[3, 4, 5]));
     assert!(together(&mut cut, &[1, 2, 3]) && together(&mut cut, &[1, 2, 3, 4, 5]));
 
-    // Two halves that meet again have quorum, although node 5 is still down.
+    // Two halves that merge are quorate, although node 5 is still down.
     assert!(together(&mut all, &[1, 2, 3, 4]));
     assert!(!together(&mut all, &[1, 2]) && !together(&mut all, &[3, 4]));
     assert!(together(&mut all, &[1, 2, 3, 4]));
 }
 
 #[test]
-fn two_of_the_last_men_that_part_do_not_both_find_others() {
+fn split_last_men_do_not_both_regain_quorum() {
     let window = Some(Duration::from_secs(1));
     let r = Rules { last_man_standing: window, wait_for_all: true, ..rules(5) };
     let mut all = counters(&r);
@@ -620,13 +619,13 @@ fn two_of_the_last_men_that_part_do_not_both_find_others() {
     assert!(!together(&mut all, &[1, 3]) && !together(&mut all, &[2, 4, 5]));
 }
 
-/// Nodes 1 and 2, and one that only votes.
+/// Nodes 1 and 2, plus a vote-only node.
 fn with_arbiter() -> Rules {
     Rules { votes_only: [NodeId(3)].into(), ..rules(3) }
 }
 
 #[test]
-fn one_of_two_nodes_goes_on_with_the_vote_of_a_node_that_only_votes() {
+fn one_of_two_nodes_is_quorate_with_vote_only_node() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2]), "it is not needed as long as both are there");
     assert!(together(&mut all, &[1, 2, 3]) && together(&mut all, &[1, 3]));
@@ -635,9 +634,9 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_node_that_only_votes() {
     assert!(!together(&mut all, &[2]));
 }
 
-/// It may have been fenced, and the other node may have gone on since.
+/// The node may have been fenced, and the other may have continued since.
 #[test]
-fn a_node_that_has_just_started_does_not_go_on_with_one_that_only_votes() {
+fn new_node_is_not_quorate_with_vote_only_node() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2, 3]) && together(&mut all, &[1, 3]));
     all.insert(2, Votequorum::new(Rules { me: NodeId(2), ..with_arbiter() }));
@@ -648,7 +647,7 @@ fn a_node_that_has_just_started_does_not_go_on_with_one_that_only_votes() {
 }
 
 #[test]
-fn whether_a_node_only_votes_changes_while_enough_others_know_what_was_done() {
+fn changing_votes_only_needs_enough_full_members() {
     let mut all = counters(&with_arbiter());
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(all[&1].may_adopt(&rules(3)), Ok(()));
@@ -660,9 +659,9 @@ fn whether_a_node_only_votes_changes_while_enough_others_know_what_was_done() {
     assert_eq!(all[&2].may_adopt(&rules(3)), Err(Unsafe::TooEarly), "node 1 may be lost now");
 }
 
-/// Node 5 only votes, and so did node 4 until now.
+/// Node 5 is vote-only, as node 4 was until now.
 #[test]
-fn a_node_that_only_voted_does_not_go_on_before_it_knows_what_the_others_did() {
+fn former_vote_only_node_waits_until_caught_up() {
     let only = |voters: &[u32]| Rules { votes_only: ids(voters).into_iter().collect(), ..rules(5) };
     let mut all = counters(&only(&[4, 5]));
     assert!(together(&mut all, &[1, 2, 3, 4, 5]));

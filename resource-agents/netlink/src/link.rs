@@ -14,11 +14,9 @@ use crate::{Error, Namespace, Netlink};
 /// The kind of device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkKind {
-    /// The loopback device.
     Loopback,
     /// One end of a veth pair.
     Veth,
-    /// A bridge.
     Bridge,
     /// Hardware and everything else; the kernel's name of the kind if it gives one.
     Other(Option<String>),
@@ -43,7 +41,6 @@ pub struct Link {
     pub arp: bool,
     /// For IP over InfiniBand, the hardware broadcast address.
     pub infiniband: Option<Vec<u8>>,
-    /// Sort of device.
     pub kind: LinkKind,
     /// Index of the bridge (or other master) it is a port of.
     pub master: Option<u32>,
@@ -54,9 +51,9 @@ pub struct Link {
 pub struct VethPeer<'a> {
     /// Name of the other end.
     pub name: &'a str,
-    /// Its namespace; `None` is that of the socket.
+    /// The peer's namespace; `None` for the socket's.
     pub namespace: Option<Namespace<'a>>,
-    /// Its hardware address; `None` lets the kernel choose.
+    /// The peer's hardware address; `None` lets the kernel choose.
     pub mac: Option<[u8; 6]>,
 }
 

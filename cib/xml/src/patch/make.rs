@@ -34,16 +34,15 @@ pub fn make(old: &Doc, new: &Doc, positions: Positions) -> Option<Doc> {
     Some(patch)
 }
 
-/// The inverse of `patch`, which has changed `before` to `after`. The cost depends on the change and
-/// the number of siblings, unless something was moved or shares its path with something else: then it
-/// is that of [`make`].
+/// The inverse of `patch`, which changed `before` to `after`. The cost depends on the change and the number
+/// of siblings. With moves or ambiguous paths, it falls back to [`make`].
 pub fn make_reverse(before: &Doc, after: &Doc, patch: &Doc) -> Option<Doc> {
     let back = back_by_paths(before, after, patch);
     back.unwrap_or_else(|| make(after, before, Positions::Count))
 }
 
-/// The inverse (`None` inside if it is empty) of a patchset whose paths each mean a single element,
-/// in the state where it exists. Then everything else is the same in both, and in the same order.
+/// Computes the inverse (inner `None` if empty) of a patchset whose paths are all unambiguous in the state
+/// where they exist. All other nodes are then identical and in the same order in both states.
 pub(super) fn back_by_paths(before: &Doc, after: &Doc, patch: &Doc) -> Option<Option<Doc>> {
     let (mut created, mut modified, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
     for change in patch.root().children_named("change") {
@@ -95,7 +94,7 @@ struct Mark {
     moved: bool,
     /// Changed attributes with their new value, `None` for removed ones.
     attrs: Vec<(String, Option<String>)>,
-    /// Something below is marked.
+    /// A descendant is marked.
     below: bool,
 }
 

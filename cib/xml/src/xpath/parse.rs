@@ -165,7 +165,7 @@ const FUNCTIONS: [(&str, Function, usize, usize); 26] = [
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
     Symbol(&'static str),
-    /// A name that stands where an operator may (XPath 1.0 §3.7), such as `and`.
+    /// A name in operator position (XPath 1.0 §3.7), such as `and`.
     OperatorName(&'static str),
     Name(String),
     Number(f64),
@@ -429,7 +429,7 @@ impl Parser {
         Ok(out)
     }
 
-    /// Reads `/step//step…`; `slash` says that a slash comes first.
+    /// Parses `/step//step…`; `slash` is set if a slash comes first.
     fn steps(&mut self, steps: &mut Vec<Step>, slash: bool) -> Result<(), XPathError> {
         let mut slash = slash;
         loop {
@@ -512,7 +512,7 @@ impl Parser {
     }
 }
 
-/// `//step` is `/descendant-or-self::node()/step`; where positions do not matter, one walk does.
+/// `//step` means `/descendant-or-self::node()/step`; if positions do not matter, one traversal suffices.
 fn push_deep(steps: &mut Vec<Step>, mut step: Step) {
     if step.axis == Axis::Child && !step.predicates.iter().any(positional) {
         step.axis = Axis::Descendant;

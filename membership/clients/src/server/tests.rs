@@ -1,5 +1,4 @@
-//! Single messages, which the ring's thread writes to programs itself, streams, and the order in which a
-//! process hears of a lost node.
+//! Tests for the single-message fast path, streaming, and the order of node loss notifications.
 
 use std::io::Read;
 
@@ -11,14 +10,14 @@ use super::*;
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 
-/// A server that sleeps, without a thread or a ring, and the other ends of its programs' connections.
+/// An idle server without a thread or ring, and the client ends of its connections.
 struct Fixture {
     server: Server,
     programs: Vec<UnixStream>,
 }
 
 impl Fixture {
-    /// So many programs are members of one group, and have read everything.
+    /// Creates `count` clients in one group, with all events drained.
     fn new(count: i32) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let (sender, inbox) = crate::inbox::channel().unwrap();
@@ -36,7 +35,7 @@ impl Fixture {
         fixture
     }
 
-    /// A process makes another connection.
+    /// Opens another connection for a process.
     fn connect(&mut self, pid: i32, library: Library) -> ClientId {
         let (ours, theirs) = UnixStream::pair().unwrap();
         [&ours, &theirs].iter().for_each(|end| end.set_nonblocking(true).unwrap());
@@ -57,7 +56,7 @@ impl Fixture {
         self.server.clients.get_mut(&id).unwrap().tracks = true;
     }
 
-    /// The programs have read everything, and then the ring loses its other node.
+    /// Drains all clients, then removes the other node from the ring.
     fn lose_a_node(&mut self) {
         self.server.carry_out();
         self.server.flush();
@@ -71,7 +70,7 @@ impl Fixture {
         self.server.flush();
     }
 
-    /// Reads the connection with this index, after the server has checked its holds at this time.
+    /// Lets the server check its holds at `now`, then reads connection `index`.
     fn events(&mut self, index: usize, now: Instant) -> Vec<Event> {
         self.server.release_quorum(now);
         self.server.flush();
@@ -84,7 +83,7 @@ impl Fixture {
         events
     }
 
-    /// What the groups have for the ring, as the ring delivers it.
+    /// The pending group broadcast, as the ring would deliver it.
     fn broadcast(&mut self) -> Delivered {
         let mut effects = std::iter::from_fn(|| self.server.groups.poll_effect());
         let found = effects.find_map(|effect| match effect {
@@ -94,14 +93,14 @@ impl Fixture {
         found.unwrap()
     }
 
-    /// Whether the first program's message was taken without the server's thread.
+    /// Whether the first client's message took the fast path.
     fn passes(&mut self, text: &[u8]) -> bool {
         self.server.groups.send(ClientId(1), text).unwrap();
         let delivered = self.broadcast();
         self.server.pass_at_once(delivered).is_none()
     }
 
-    /// What has arrived at each program.
+    /// The bytes received by each client.
     fn read(&self) -> Vec<Vec<u8>> {
         self.programs.iter().map(read).collect()
     }
@@ -127,7 +126,7 @@ fn a_single_message_arrives_while_the_server_sleeps() {
 }
 
 #[test]
-fn it_does_not_overtake_what_the_server_has_yet_to_handle() {
+fn fast_path_does_not_overtake_queued_events() {
     let mut fixture = Fixture::new(1);
     fixture.server.sender.send(Incoming::Room);
     assert!(!fixture.passes(b"hello"));
@@ -137,7 +136,7 @@ fn it_does_not_overtake_what_the_server_has_yet_to_handle() {
 }
 
 #[test]
-fn a_program_that_does_not_read_is_left_to_the_server() {
+fn fast_path_leaves_lagging_client_to_server() {
     let mut fixture = Fixture::new(1);
     let text = vec![7; SINGLE_MAX];
     let passed = (0..1000).take_while(|_| fixture.passes(&text)).count();
@@ -148,7 +147,7 @@ fn a_program_that_does_not_read_is_left_to_the_server() {
 }
 
 #[test]
-fn many_receivers_are_left_to_the_server() {
+fn fast_path_is_skipped_for_many_receivers() {
     let most = i32::try_from(RECEIVERS_MAX).unwrap();
     assert!(Fixture::new(most).passes(b"hello"));
     assert!(!Fixture::new(most + 1).passes(b"hello"));
@@ -168,7 +167,7 @@ fn a_stream_pauses_longer_while_other_nodes_send() {
 }
 
 #[test]
-fn a_process_hears_of_a_lost_node_from_all_its_groups_first() {
+fn group_events_precede_quorum_event_on_node_loss() {
     let (mut fixture, now) = (Fixture::new(1), Instant::now());
     fixture.join(1, Name::try_from(b"second".to_vec()).unwrap());
     fixture.track_quorum(1);
@@ -193,7 +192,7 @@ fn quorum_waits_neither_for_other_processes_nor_for_connections_without_a_group(
 }
 
 #[test]
-fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
+fn held_quorum_event_is_released_after_timeout() {
     let (mut fixture, before) = (Fixture::new(1), Instant::now());
     fixture.track_quorum(1);
     fixture.lose_a_node();
@@ -204,7 +203,7 @@ fn a_process_that_never_reads_its_group_is_told_about_quorum_in_the_end() {
 }
 
 #[test]
-fn a_node_that_is_back_before_the_verdict_on_its_loss_has_left_and_joined() {
+fn early_rejoin_is_reported_as_leave_and_join() {
     for has_verdict in [false, true] {
         let mut fixture = Fixture::new(0);
         fixture.track_quorum(1);

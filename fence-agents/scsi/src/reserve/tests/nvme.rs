@@ -1,4 +1,4 @@
-//! NVMe namespaces, which know hosts by their identifiers.
+//! NVMe namespaces, which identify hosts by host identifier.
 
 use super::*;
 use crate::nvme::{Command, encode, reply};
@@ -13,18 +13,18 @@ enum Quirk {
     /// Linux's own target.
     HolderRemovesNobody,
     NobodyIsRemoved,
-    /// Reports have host identifiers of 64 bits, whatever is asked for.
+    /// Reports always use 64-bit host identifiers.
     OldReports,
-    /// Registrations cannot be kept through a loss of power.
+    /// Registrations cannot persist through power loss.
     Forgets,
 }
 
-/// A namespace. Hosts are told apart by a number, their identifier.
+/// A simulated namespace. Hosts are identified by number.
 struct Namespace {
     quirk: Quirk,
     keys: BTreeMap<u8, u64>,
     holder: u8,
-    /// With NVMe's numbers; 0 if it is not reserved.
+    /// The NVMe reservation type; 0 if not reserved.
     kind: u8,
 }
 
@@ -33,7 +33,7 @@ impl Namespace {
         self.kind == 0 || self.keys.contains_key(&host)
     }
 
-    /// Does what the command says, and returns its status.
+    /// Executes a command and returns its status.
     fn change(&mut self, host: u8, command: &Command) -> u16 {
         let number = |at: usize| u64::from_le_bytes(command.data[at..at + 8].try_into().unwrap());
         let (own, other) = (number(0), number(8));
@@ -122,7 +122,7 @@ fn connections(quirk: Quirk) -> [Connection; 3] {
 }
 
 #[test]
-fn a_host_that_is_cut_off_cannot_write_whoever_holds_the_reservation() {
+fn fenced_host_cannot_write_regardless_of_holder() {
     for quirk in [Quirk::None, Quirk::HolderRemovesNobody, Quirk::OldReports] {
         for victim in [1, 2, 3] {
             let mut hosts = connections(quirk);
@@ -167,7 +167,7 @@ fn a_host_replaces_its_own_former_key() {
 }
 
 #[test]
-fn a_disk_that_removes_nobody_is_named_as_the_cause() {
+fn reports_disk_that_ignores_preempt() {
     let [mut first, mut second, _] = connections(Quirk::NobodyIsRemoved);
     admit(&mut first, key(1), None, false).unwrap();
     admit(&mut second, key(2), None, false).unwrap();
@@ -175,7 +175,7 @@ fn a_disk_that_removes_nobody_is_named_as_the_cause() {
 }
 
 #[test]
-fn a_disk_that_forgets_registrations_without_power_works_unless_it_must_keep_them() {
+fn non_persistent_disk_works_unless_persistence_is_required() {
     let [mut host, ..] = connections(Quirk::Forgets);
     let refused = admit(&mut host, key(1), None, true).unwrap_err().to_string();
     assert!(refused.contains("aptpl"), "{refused}");
