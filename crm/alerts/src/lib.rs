@@ -1,10 +1,11 @@
-//! Alerts: which agents are called for an event, with which environment, and when.
+//! Alerts: selects the agents to call for an event and builds their environment.
 //!
-//! Pure. Each recipient gets its alerts one after the other, in the order of the events. Nothing
-//! waits for them: an agent that is too slow misses events, which is logged.
+//! Pure. Each recipient receives its alerts sequentially, in event order. Alerts never block the cluster:
+//! events for an agent that is too slow are dropped and logged.
 //!
-//! The environment: Pacemaker Administration, "Writing an Alert Agent". Agents act on the kinds `node`,
-//! `fencing`, `resource` and `attribute`, so an event that Pacemaker does not have never uses one of them.
+//! The environment follows Pacemaker Administration, "Writing an Alert Agent". Agents act on the kinds
+//! `node`, `fencing`, `resource` and `attribute`, so events that Pacemaker lacks never use one of these
+//! kinds.
 
 #![forbid(unsafe_code)]
 
@@ -12,105 +13,93 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cib_model::{Alert, AlertEvents, Trouble, exit_status_text};
 
-/// How many calls may wait for one recipient.
+/// Maximum number of queued calls per recipient.
 const WAITING_MAX: usize = 256;
 
-/// Something that alert agents are called for.
+/// An event that triggers alert agents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A node has joined or was lost.
     Node {
-        /// Its name.
         name: String,
-        /// Its id.
         id: String,
-        /// Whether it is a member now.
+        /// Whether the node is now a member.
         member: bool,
     },
-    /// One of several links between the local node and a member has failed, or works again.
+    /// One of several links between the local node and a member has failed or recovered.
     Link {
-        /// The member's name.
+        /// The peer's name.
         name: String,
-        /// Its id.
+        /// The peer's id.
         id: String,
-        /// The link's number.
         link: u8,
-        /// Whether it has failed.
         failed: bool,
     },
     /// A fencing operation has ended.
     Fencing {
-        /// The node.
         target: String,
         /// `reboot`, `off` or `on`.
         action: String,
-        /// Who requested it.
+        /// The requesting client.
         client: String,
-        /// The node on which it was requested.
+        /// The node where the request originated.
         origin: String,
         /// The node that ran the fence agent, if any.
         executor: Option<String>,
-        /// Identifies the operation.
+        /// Operation id.
         reference: String,
-        /// How and why it failed, if it did.
+        /// Failure kind and message; `None` on success.
         error: Option<(FenceFailure, String)>,
     },
-    /// Nodes can no longer be fenced, or can again.
+    /// The fence readiness of some nodes has changed.
     Readiness {
-        /// The nodes, separated by commas.
+        /// Comma-separated node names.
         nodes: String,
-        /// Whether they can be fenced.
+        /// Whether the nodes can be fenced.
         ready: bool,
-        /// What has been found out.
+        /// Description of the check result.
         text: String,
     },
     /// An operation on a resource has ended.
     Resource {
-        /// The node that carried it out.
+        /// The node that executed the operation.
         node: String,
-        /// The resource.
         resource: String,
-        /// The operation.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
         /// The agent's exit code.
         code: i32,
-        /// The expected one.
+        /// The expected exit code.
         expected: i32,
-        /// Why it did not end by itself, as a number (`op-status`) and in words.
+        /// The `op-status` number and text if the operation did not complete normally.
         broken: Option<(i32, &'static str)>,
-        /// How long it took, in milliseconds.
+        /// Execution time.
         ran_ms: u64,
     },
     /// A node attribute has changed.
     Attribute {
-        /// The node.
         node: String,
-        /// Its id.
+        /// The node's id.
         id: String,
-        /// The attribute.
+        /// The attribute's name.
         name: String,
-        /// Its new value; `None` if it was removed.
+        /// The new value; `None` if the attribute was deleted.
         value: Option<String>,
     },
-    /// Something that the cluster cannot repair on its own has lasted, or is over.
+    /// A problem that the cluster cannot repair has persisted or cleared.
     Trouble {
-        /// What it is.
         trouble: Trouble,
-        /// Whether it is over.
+        /// Whether the problem has cleared.
         over: bool,
     },
 }
 
-/// How a fencing operation has failed.
+/// Cause of a failed fencing operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FenceFailure {
     /// No device can fence the node.
     NoDevice,
-    /// The operation has timed out.
     TimedOut,
-    /// Any other failure.
     Other,
 }
 
@@ -125,7 +114,7 @@ impl FenceFailure {
     }
 }
 
-/// The number of a call; never reused by this daemon.
+/// Call id; never reused by this daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
@@ -134,20 +123,18 @@ pub struct CallId(pub u64);
 pub struct Call {
     /// The agent's path.
     pub path: String,
-    /// Its environment.
     pub environment: Vec<(String, String)>,
-    /// When the event happened, in milliseconds since the epoch.
+    /// Event time in milliseconds since the epoch.
     pub at_ms: u64,
-    /// How the agent wants that time, as in date(1).
+    /// The agent's timestamp format, as in date(1).
     pub timestamp_format: String,
-    /// How long it may take, in milliseconds.
     pub timeout_ms: u64,
 }
 
 impl Call {
-    /// The whole environment. `timestamp` is the time of the event in the configured format, which
-    /// depends on the time zone of the host. Each variable also has the older name that
-    /// begins with `CRM_notify_`, which Pacemaker 2 still sets.
+    /// Returns the complete environment. `timestamp` is the event time in the configured format, which
+    /// depends on the host's time zone. Each variable is also set under its legacy `CRM_notify_` name, as in
+    /// Pacemaker 2.
     pub fn variables(&self, timestamp: String) -> Vec<(String, String)> {
         let mut all = self.environment.clone();
         all.push(("CRM_alert_timestamp".to_owned(), timestamp));
@@ -158,12 +145,12 @@ impl Call {
     }
 }
 
-/// What has to be done.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Call an agent, then call [`Alerts::ended`].
     Call(CallId, Call),
-    /// Something for the log.
+    /// Log a warning.
     Warning(String),
 }
 
@@ -171,7 +158,7 @@ pub enum Effect {
 struct Recipient {
     calling: Option<(CallId, String)>,
     waiting: VecDeque<Call>,
-    /// Events that it was not told.
+    /// Number of dropped events.
     missed: u64,
 }
 
@@ -180,9 +167,9 @@ struct Recipient {
 pub struct Alerts {
     version: String,
     config: Vec<Alert>,
-    /// By their ids.
+    /// Keyed by recipient id.
     recipients: BTreeMap<String, Recipient>,
-    /// What the cluster could not repair on its own so far, and whether that was reported.
+    /// Current problems that the cluster cannot repair, and whether each has been reported.
     troubles: BTreeMap<Trouble, bool>,
     events: u64,
     calls: u64,
@@ -190,12 +177,12 @@ pub struct Alerts {
 }
 
 impl Alerts {
-    /// Without any agent; `version` is that of this program.
+    /// Creates an instance with no agents. `version` is the program version.
     pub fn new(version: &str) -> Alerts {
         Alerts { version: version.to_owned(), ..Alerts::default() }
     }
 
-    /// Sets the agents. Calls that are waiting are still made.
+    /// Sets the agents. Calls that are already queued are still made.
     pub fn configure(&mut self, config: Vec<Alert>) {
         self.config = config;
     }
@@ -205,13 +192,13 @@ impl Alerts {
         self.config.iter().any(|alert| alert.events.attributes.is_some())
     }
 
-    /// Whether any agent is called for what the cluster cannot repair on its own.
+    /// Whether any agent is called for problems that the cluster cannot repair.
     pub fn want_troubles(&self) -> bool {
         self.config.iter().any(|alert| alert.urgent_only)
     }
 
-    /// What the cluster could not repair on its own so far; to be told regularly. What was there the last
-    /// time as well is reported, and once more when it is over.
+    /// Updates the set of problems that the cluster cannot repair; call periodically. A problem is reported
+    /// when two consecutive calls contain it, and again when it clears.
     pub fn troubles(&mut self, at_ms: u64, found: BTreeSet<Trouble>) {
         let before = std::mem::take(&mut self.troubles);
         for (trouble, _) in before.iter().filter(|(known, told)| **told && !found.contains(*known))
@@ -227,18 +214,18 @@ impl Alerts {
         }
     }
 
-    /// Somebody else reports them from now on, or nobody.
+    /// Discards the tracked problems because this node no longer reports them.
     pub fn forget_troubles(&mut self) {
         self.troubles.clear();
     }
 
-    /// The calls that wait or are being made.
+    /// Number of queued and in-flight calls.
     pub fn under_way(&self) -> usize {
         let calls = |r: &Recipient| r.waiting.len() + usize::from(r.calling.is_some());
         self.recipients.values().map(calls).sum()
     }
 
-    /// Something has happened at this time, in milliseconds since the epoch.
+    /// Queues alerts for an event. `at_ms` is in milliseconds since the epoch.
     pub fn event(&mut self, at_ms: u64, event: &Event) {
         if is_quiet(event) {
             return;
@@ -261,7 +248,7 @@ impl Alerts {
         }
     }
 
-    /// A call has ended, successfully or for this reason not.
+    /// Records the result of a call.
     pub fn ended(&mut self, call: CallId, result: Result<(), String>) {
         let calls = |r: &Recipient| r.calling.as_ref().is_some_and(|(id, _)| *id == call);
         let Some((id, recipient)) = self.recipients.iter_mut().find(|(_, r)| calls(r)) else {
@@ -276,12 +263,11 @@ impl Alerts {
         self.next(&id);
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// Makes the next call for a recipient unless one is being made.
+    /// Starts the recipient's next call unless one is in flight.
     fn next(&mut self, id: &str) {
         let Some(recipient) = self.recipients.get_mut(id).filter(|r| r.calling.is_none()) else {
             return;
@@ -481,7 +467,7 @@ mod tests {
         }
     }
 
-    /// The calls to be made: their numbers, and some variables.
+    /// Returns the id and the selected variables of each requested call.
     fn calls(machine: &mut Alerts, names: &[&str]) -> Vec<(CallId, String)> {
         let mut out = Vec::new();
         while let Some(effect) = machine.poll_effect() {
@@ -517,7 +503,7 @@ mod tests {
         assert_eq!(machine.under_way(), 2);
     }
 
-    /// The calls of an alert with these children for events that Pacemaker does not have.
+    /// Returns the calls that an alert with these child elements makes for events that Pacemaker lacks.
     fn additional_events(children: &str) -> Vec<String> {
         let mut machine = configured(&format!("<alert id='a' path='/x'>{children}</alert>"));
         let link = |failed| Event::Link { name: "n2".into(), id: "2".into(), link: 1, failed };
