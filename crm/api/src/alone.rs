@@ -1,81 +1,66 @@
-//! Requests for daemons that run alone: `pacemaker-fenced --stand-alone`, `pacemaker-attrd
-//! --stand-alone` and `pacemaker-execd`. In a cluster, the CIB and the controller take the place of
-//! these requests.
+//! Requests for stand-alone daemons: `pacemaker-fenced --stand-alone`, `pacemaker-attrd --stand-alone` and
+//! `pacemaker-execd`. In a cluster, the CIB and the controller replace these requests.
 
 pub use crm_executor::{Agent, Status};
 use serde::{Deserialize, Serialize};
 
-/// A request for one of these daemons.
+/// A request to a stand-alone daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Fencer: add a device, or replace it.
     AddDevice {
-        /// Its id.
         id: String,
         /// The fence agent's name.
         agent: String,
-        /// Its parameters.
         params: Vec<(String, String)>,
     },
     /// Fencer: remove a device.
     RemoveDevice {
-        /// Its id.
         id: String,
     },
     /// Fencer: add devices to a level.
     AddLevel {
         /// A node's name, a pattern after `@`, or a node attribute as `NAME=VALUE`.
         target: String,
-        /// The level's number.
         index: u32,
-        /// The devices' ids.
         devices: Vec<String>,
     },
     /// Fencer: remove a level.
     RemoveLevel {
         /// As in [`Command::AddLevel`].
         target: String,
-        /// The level's number.
         index: u32,
     },
-    /// Fencer: find out whether a device answers.
+    /// Fencer: check whether a device responds.
     AskDevice {
-        /// Its id.
         id: String,
-        /// The time limit in milliseconds, unless the device sets one.
+        /// Timeout, unless the device sets its own.
         timeout_ms: u64,
     },
     /// Executor: send events from now on.
     Listen {
-        /// A number for this client, see [`Call`].
+        /// Client id, see [`Call`].
         client: u32,
     },
     /// Executor: add a resource, or replace it.
     AddResource {
-        /// Its id.
         id: String,
-        /// Its agent.
         agent: Agent,
     },
-    /// Executor: remove a resource, if it is there.
+    /// Executor: remove a resource if it exists.
     RemoveResource {
-        /// Its id.
         id: String,
     },
-    /// Executor: the agent of a resource.
+    /// Executor: return the agent of a resource.
     GetResource {
-        /// Its id.
         id: String,
     },
-    /// Executor: carry out an operation on a resource. Its results are events.
+    /// Executor: execute an operation on a resource. Results are delivered as events.
     Execute(Box<Call>),
-    /// Executor: end a recurring operation, or one that has yet to begin.
+    /// Executor: cancel a recurring or queued operation.
     Cancel {
-        /// The resource.
         resource: String,
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
     },
 }
@@ -83,43 +68,36 @@ pub enum Command {
 /// An operation on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// The resource.
     pub resource: String,
-    /// The action.
     pub action: String,
-    /// Its interval in milliseconds, 0 to run once.
+    /// 0 for a one-shot operation.
     pub interval_ms: u64,
-    /// The time limit of one run in milliseconds.
+    /// Timeout of one run.
     pub timeout_ms: u64,
-    /// The delay before the first run in milliseconds.
+    /// Delay before the first run.
     pub start_delay_ms: u64,
-    /// The parameters.
     pub params: Vec<(String, String)>,
-    /// The only client that gets its events; `None` for all.
+    /// The only client that receives the events; `None` for all clients.
     pub only: Option<u32>,
-    /// Whether only changes of the result are events.
+    /// Send events only when the result changes.
     pub changes: bool,
 }
 
-/// The answer to a [`Command`], if there is more to say than whether it was carried out.
+/// The reply to a [`Command`] that returns data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// Something has happened.
     Event(Event),
     /// The agent of a resource.
     Agent(Agent),
 }
 
-/// What has happened to a resource.
+/// A resource event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// The resource.
     pub resource: String,
-    /// What it was.
     pub kind: EventKind,
 }
 
-/// See [`Event`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventKind {
     /// The resource was added.
@@ -128,13 +106,10 @@ pub enum EventKind {
     Removed,
     /// A run of an operation has ended.
     Executed {
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
         /// The agent's exit code.
         code: i32,
-        /// How it ended.
         status: Status,
     },
 }

@@ -1,9 +1,8 @@
-//! The protocol between tools and the daemon, as data.
+//! Message types of the protocol between tools and the daemon.
 //!
-//! A tool sends a [`Request`] and receives one [`Response`]; after [`Request::Subscribe`] it
-//! receives [`Response::Event`]s until it disconnects. Whose permissions apply follows from the
-//! peer's credentials, which the daemon takes from the socket; root and the cluster's own user may
-//! ask for those of somebody else ([`Request::ActFor`]).
+//! A tool sends a [`Request`] and receives one [`Response`]; after [`Request::Subscribe`] it receives
+//! [`Response::Event`]s until it disconnects. Permissions are determined by the socket's peer credentials;
+//! root and the cluster user may impersonate another user ([`Request::ActFor`]).
 
 #![forbid(unsafe_code)]
 
@@ -19,11 +18,10 @@ use crm_history::Absence;
 use membership_base::{NodeId, Versions};
 use serde::{Deserialize, Serialize};
 
-/// The protocol between tools and daemon. `CONTRIBUTING.md` says how to change a message and when to
-/// raise these numbers.
+/// Supported protocol versions. See `CONTRIBUTING.md` for how to change a message and when to raise them.
 pub const PROTOCOL: Versions = Versions::new(3, 4);
 
-/// Why a remote node of a Pacemaker cluster refuses a transaction. Tools recognize this text.
+/// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
 
 /// A tool's request.
@@ -31,7 +29,6 @@ pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made
 pub enum Request {
     /// Query or change the CIB.
     Cib {
-        /// The operation.
         operation: Operation,
         /// Whether to make the change even without quorum.
         force: bool,
@@ -40,24 +37,22 @@ pub enum Request {
     UpdateAttributes(Vec<Update>),
     /// Remove all attributes of a node whose name starts with the prefix.
     ClearAttributes {
-        /// The node, empty for the local one.
+        /// The node; empty for the local node.
         node: String,
-        /// The prefix.
         prefix: String,
     },
-    /// Transient attributes from the attribute manager's memory. If both name and node are given, and
+    /// Query transient attributes from the attribute manager's memory. If both name and node are given, and
     /// the attribute exists without a value for that node, the value is empty.
     QueryAttributes {
-        /// Only this attribute.
+        /// Filter by attribute.
         name: Option<String>,
-        /// Only this node's, empty for the local one.
+        /// Filter by node; empty for the local node.
         node: Option<String>,
     },
     /// Write all attributes to the CIB again.
     RefreshAttributes,
-    /// Fence a node and wait until that has ended.
+    /// Fence a node and wait for the result.
     Fence {
-        /// The node.
         target: String,
         /// `reboot`, `off` or `on`.
         action: String,
@@ -70,22 +65,19 @@ pub enum Request {
     },
     /// Confirm that a node is down.
     ConfirmFenced {
-        /// The node.
         target: String,
     },
     /// The fencing history.
     FencingHistory,
     /// Clear the fencing history of one node, or all of it.
     ClearFencingHistory {
-        /// The node.
         target: Option<String>,
     },
     /// The devices that can fence a node (`None`: all devices).
     FencingDevices {
-        /// The node.
         target: Option<String>,
     },
-    /// Make nodes forget the state of resources, so that these are probed again.
+    /// Clear the resource state on nodes, so that the resources are probed again.
     ForgetResource {
         /// The node; `None` for all.
         node: Option<String>,
@@ -105,93 +97,87 @@ pub enum Request {
     ExpectVotes(u32),
     /// Stop waiting for all nodes (`wait_for_all`) although not all have been seen.
     CancelWaitForAll,
-    /// Leave the cluster in good order, then exit.
+    /// Leave the cluster gracefully, then exit.
     Shutdown,
     /// Send events from now on.
     Subscribe,
     /// Change a secret on all members; answered once each of them has stored it. Root only.
     KeepSecret(secret::Change),
-    /// Load `corosync.conf` again on all members, or on none. Root only.
+    /// Reload `corosync.conf` on all members or on none. Root only.
     Reload {
-        /// The text that replaces the file of each member; `None` if each has the new file already.
+        /// New file content for each member; `None` if the members already have the new file.
         text: Option<String>,
-        /// Whether to replace the cluster's key with a new one as well.
+        /// Whether to rotate the cluster key as well.
         new_key: bool,
     },
-    /// The latest absences of nodes from the membership.
+    /// The most recent node outages.
     Absences,
-    /// Act for another user: the permissions of that user apply to whatever is requested on this
-    /// connection from now on. Only root and the cluster's own user may do that.
+    /// Impersonate a user: that user's permissions apply to all further requests on this connection.
+    /// Restricted to root and the cluster user.
     ActFor {
-        /// The user's name.
         user: String,
-        /// The user's groups; `None` to have them looked up.
+        /// The user's groups; `None` to let the daemon look them up.
         groups: Option<Vec<String>>,
     },
-    /// Have the cluster react as if a resource had failed.
+    /// Inject a resource failure.
     FailResource {
-        /// The node that it is active on.
+        /// The node on which the resource is active.
         node: String,
         /// The resource's name in the executor.
         resource: String,
     },
-    /// For a daemon that runs alone.
+    /// A request to a stand-alone daemon.
     Alone(alone::Command),
     /// Whether each member can be fenced by the others.
     Readiness,
-    /// Check the password of somebody who logs in from this address. Only root and the cluster's own
-    /// user may do that, for a service that has no right to it.
+    /// Verify a user's password on behalf of a service that lacks the privileges to do so. Restricted to root
+    /// and the cluster user.
     CheckLogin {
-        /// The user and the password.
         login: Login,
         /// The user's IP address.
         from: String,
     },
-    /// The newest entries of this node's record of changes and transitions (`crm_history::Entry`).
+    /// The newest entries of this node's history of changes and transitions (`crm_history::Entry`).
     History {
-        /// Only those with this id.
+        /// Filter by entry id.
         id: Option<String>,
-        /// How many at most.
+        /// Maximum number of entries.
         limit: u32,
     },
-    /// What all members have logged in some time, as far as they still have it in memory.
+    /// Log messages of all members in a time range, as far as they are still in memory.
     Log {
-        /// The beginning, in milliseconds since the epoch.
+        /// Start of the range, in milliseconds since the epoch.
         from_ms: u64,
-        /// The end.
+        /// End of the range.
         to_ms: u64,
     },
-    /// Wait until the DC is idle, having seen every change that any node acknowledged before this
-    /// request. Only for daemons that have version [`Idle::SINCE`] of this protocol.
+    /// Wait until the DC is idle, having seen every change that any node acknowledged before this request.
+    /// Requires protocol version [`Idle::SINCE`].
     AwaitIdle {
-        /// How long to wait in milliseconds; the daemon limits it to [`Idle::WAIT_MAX_MS`].
+        /// Capped at [`Idle::WAIT_MAX_MS`] by the daemon.
         timeout_ms: u64,
     },
     /// Ask a member for the state of its controller. Fails with [`exit::TIMEOUT`] if the node is not a
-    /// member, does not answer in time, or the membership changes. Only for daemons that have version
-    /// [`Pong::SINCE`] of this protocol.
+    /// member, does not answer in time, or the membership changes. Requires protocol version [`Pong::SINCE`].
     Ping {
-        /// The node.
         node: String,
-        /// How long to wait in milliseconds; the daemon limits it to [`Pong::WAIT_MAX_MS`].
+        /// Capped at [`Pong::WAIT_MAX_MS`] by the daemon.
         timeout_ms: u64,
     },
 }
 
 impl Request {
-    /// Whether it is answered by events until the tool disconnects.
+    /// Whether the request is answered by a stream of events until the tool disconnects.
     pub fn subscribes(&self) -> bool {
         matches!(self, Request::Subscribe | Request::Alone(alone::Command::Listen { .. }))
     }
 }
 
-/// What a tool on another host says before anything else. It gets [`Response::Done`] if the login is
-/// accepted.
+/// The first message from a tool on another host. The reply is [`Response::Done`] if the login is accepted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// The user, who has to be a member of the cluster's group.
+    /// Must be a member of the cluster's group.
     pub user: String,
-    /// The user's password.
     pub password: String,
 }
 
@@ -204,7 +190,6 @@ impl fmt::Debug for Login {
 /// The daemon's response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Response {
-    /// Done.
     Done,
     /// The result of a CIB operation, with XML if there is any.
     Cib(Option<String>),
@@ -220,28 +205,26 @@ pub enum Response {
     Membership(Box<Membership>),
     /// Keys with types and values.
     Cmap(Vec<(String, String, String)>),
-    /// An event.
     Event(Event),
     /// The request failed.
     Failed {
         /// Exit status for the tool, with Pacemaker's numbering.
         code: i32,
-        /// The reason.
         reason: String,
     },
-    /// All members have loaded `corosync.conf`; each change is a sentence.
+    /// All members have reloaded `corosync.conf`. Contains one description per change.
     Reloaded(Vec<String>),
-    /// Absences, the latest last.
+    /// Node outages, oldest first.
     Absences(Vec<Absence>),
-    /// The answer of a daemon that runs alone.
+    /// The reply of a stand-alone daemon.
     Alone(alone::Answer),
-    /// Whether each member can be fenced by the others; empty if that is not verified.
+    /// Whether each member can be fenced by the others; empty if readiness is not checked.
     Readiness(Vec<Readiness>),
-    /// The login is right, and this is the user's name as the system knows it.
+    /// The login is valid. Contains the canonical user name.
     User(String),
-    /// Entries of the record, the newest last, each as JSON.
+    /// History entries as JSON, oldest first.
     History(Vec<String>),
-    /// What each node has logged.
+    /// Log messages per node.
     Log(Vec<NodeLog>),
     /// Answer to [`Request::AwaitIdle`].
     Idle(Idle),
@@ -249,61 +232,57 @@ pub enum Response {
     Pong(Pong),
 }
 
-/// The answer of a node, which it sent after the request was made.
+/// A node's reply to a ping, sent after the request was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
-    /// Its name.
     pub node: String,
-    /// Its controller's state, such as `S_IDLE`; `None` if an older release does not report it.
+    /// The controller's state, such as `S_IDLE`; `None` if an older release does not report it.
     pub state: Option<String>,
 }
 
 impl Pong {
     /// The first version of the protocol that has [`Request::Ping`].
     pub const SINCE: u8 = 4;
-    /// The longest wait for one request. A tool that waits longer repeats the request.
+    /// Maximum timeout of one request. To wait longer, a tool repeats the request.
     pub const WAIT_MAX_MS: u64 = 20_000;
 }
 
 /// The result of waiting for the DC to be idle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Idle {
-    /// The DC of this partition is idle, with or without quorum. The CIB of the node that answers
-    /// contains the results.
+    /// The DC of this partition is idle, with or without quorum. The responding node's CIB contains the
+    /// results.
     Reached,
-    /// The timeout has expired. The text says what the cluster is waiting for.
+    /// The timeout has expired. The text describes what the cluster is waiting for.
     Busy(String),
-    /// The cluster cannot tell, because a member runs an older release.
+    /// Unavailable because a member runs an older release.
     Unsupported,
 }
 
 impl Idle {
     /// The first version of the protocol that has [`Request::AwaitIdle`].
     pub const SINCE: u8 = 4;
-    /// The longest wait for one request. A tool that waits longer repeats the request, so the daemon
-    /// keeps nothing for longer than this for a tool that has disconnected.
+    /// Maximum timeout of one request. To wait longer, a tool repeats the request. This bounds how long the
+    /// daemon keeps state for a disconnected tool.
     pub const WAIT_MAX_MS: u64 = 5000;
 }
 
-/// What a node has logged in some time.
+/// One node's log messages in a time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLog {
-    /// Its name.
     pub node: String,
-    /// Its messages, the newest last.
+    /// Oldest first.
     pub lines: Vec<LogLine>,
-    /// Why there may have been others, if so.
+    /// The reason, if messages may be missing.
     pub lacks: Option<String>,
 }
 
-/// A message in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// Milliseconds since the epoch, by the clock of its node.
+    /// Milliseconds since the epoch, by the originating node's clock.
     pub at_ms: u64,
     /// `error`, `warning` or `info`.
     pub level: String,
-    /// The message.
     pub text: String,
 }
 
@@ -312,7 +291,7 @@ pub struct LogLine {
 pub struct Info {
     /// The local node.
     pub local: NodeId,
-    /// Its name.
+    /// The local node's name.
     pub name: String,
     /// The cluster's name.
     pub cluster: String,
@@ -324,15 +303,14 @@ pub struct Info {
     pub quorate: bool,
     /// All configured nodes: id, name, whether a member.
     pub nodes: Vec<(NodeId, String, bool)>,
-    /// Missing nodes that may still return: the name, and after how many milliseconds the cluster
-    /// continues without the node.
+    /// Missing nodes within their grace period: name and remaining milliseconds.
     pub awaited: Vec<(String, u64)>,
-    /// Nodes whose fence was confirmed, and since when a member can have seen them again, in
-    /// milliseconds since the epoch by the clock of the local node.
+    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
+    /// again, in milliseconds since the epoch by the local clock.
     pub fenced: Vec<(String, Option<u64>)>,
-    /// Members that were asked to leave and cannot, each with the reason.
+    /// Members whose shutdown is blocked, each with the reason.
     pub detained: Vec<(String, String)>,
-    /// What the cluster waits for before it starts or recovers anything, in words.
+    /// Description of the condition that blocks all starts and recovery.
     pub waits_for: Option<String>,
     /// The daemon's version.
     pub version: String,
@@ -357,65 +335,61 @@ pub struct Membership {
     pub total_votes: u32,
     /// Votes needed.
     pub quorum: u32,
-    /// Flags of the vote counting, such as `Quorate`, `2Node`, `WaitForAll`.
+    /// Quorum flags, such as `Quorate`, `2Node`, `WaitForAll`.
     pub flags: Vec<String>,
     /// Members: id, name, votes, address.
     pub members: Vec<(NodeId, String, u32, String)>,
-    /// The votes of the quorum device, if there is one, and the members that have them.
+    /// The quorum device's votes and the members that hold them, if a device is configured.
     pub device: Option<(u32, Vec<NodeId>)>,
     /// The links of the local node.
     pub links: Vec<LinkState>,
-    /// How well the ring works.
     pub health: RingHealth,
-    /// Configured nodes that only vote, with their names.
+    /// Vote-only nodes: id and name.
     pub votes_only: Vec<(NodeId, String)>,
 }
 
-/// How well the ring works, as seen by the local node.
+/// Ring health as seen by the local node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingHealth {
-    /// How long the token takes for one rotation while there is work, in microseconds.
+    /// Token rotation time on a busy ring, in microseconds.
     pub rotation_us: Option<u64>,
-    /// Tokens that this node has sent again since its start.
+    /// Tokens retransmitted by this node since startup.
     pub resent_tokens: u64,
-    /// Messages that this node has sent again since its start.
+    /// Messages retransmitted by this node since startup.
     pub resent_messages: u64,
     /// All other configured nodes.
     pub peers: Vec<PeerHealth>,
 }
 
-/// What the local node knows about another one.
+/// The local node's view of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHealth {
-    /// Its id.
     pub node: NodeId,
-    /// Its name.
     pub name: String,
-    /// `heard`, `suspected`, `lost`, `never heard`, or `incompatible`: its release and this node's
-    /// cannot form a ring.
+    /// `heard`, `suspected`, `lost`, `never heard`, or `incompatible` (the peer's release cannot form a ring
+    /// with this node's).
     pub state: String,
-    /// For how long, in milliseconds.
+    /// Time spent in this state.
     pub for_ms: u64,
-    /// The links to it, in the order of preference.
+    /// Links to the peer, in order of preference.
     pub links: Vec<LinkHealth>,
 }
 
 /// The quality of a link to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkHealth {
-    /// Its number.
     pub link: u8,
-    /// The other node's address.
+    /// The peer's address.
     pub address: String,
-    /// Whether the other node is heard on it.
+    /// Whether packets from the peer arrive on this link.
     pub up: bool,
-    /// The average time for the way there and back, in microseconds.
+    /// Average round-trip time in microseconds.
     pub latency_us: Option<u64>,
-    /// How much is lost, on average.
+    /// Average packet loss.
     pub lost_per_mille: u32,
-    /// The largest packet that arrives, as far as `netmtu` allows; `None` before that is known.
+    /// Path MTU, capped at `netmtu`; `None` until it has been discovered.
     pub mtu: Option<u32>,
-    /// Whether it carries messages, and not just heartbeats.
+    /// Whether the link carries messages as well as heartbeats.
     pub used: bool,
 }
 
@@ -427,11 +401,9 @@ pub type LinkState = (u32, String, Vec<(NodeId, bool)>);
 pub struct Event {
     /// Wall-clock milliseconds since the epoch.
     pub at_ms: u64,
-    /// What happened.
     pub kind: EventKind,
 }
 
-/// What happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventKind {
     /// A new membership.
@@ -445,40 +417,31 @@ pub enum EventKind {
     },
     /// A new ring is being formed: nothing is delivered until the next membership.
     Gathering {
-        /// The reason.
         reason: String,
     },
-    /// The CIB has changed. What has changed is only told to those to whom no access rules apply.
+    /// The CIB has changed. Details are sent only to clients that are not subject to ACLs.
     CibChanged(Option<CibChanges>),
     /// An agent's result.
     Operation {
-        /// The node.
         node: String,
-        /// The resource.
         resource: String,
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
         /// The agent's exit code.
         code: i32,
-        /// Its reason.
+        /// The agent's exit reason.
         reason: String,
     },
     /// Fencing has started.
     FencingBegun {
-        /// The node.
         target: String,
-        /// The action.
         action: String,
     },
     /// Fencing has ended.
     FencingEnded {
-        /// The node.
         target: String,
-        /// The action.
         action: String,
-        /// The device that confirmed it.
+        /// The device that confirmed the fencing.
         device: Option<String>,
         /// The error, if it failed.
         error: Option<String>,
@@ -487,26 +450,25 @@ pub enum EventKind {
     Log {
         /// `error`, `warning`, `notice` or `info`.
         level: String,
-        /// The message.
         text: String,
     },
-    /// A node can no longer be fenced by the others, or can again.
+    /// A node's fence readiness has changed.
     Readiness(Readiness),
-    /// A transition has ended; a moment later, the record has it.
+    /// A transition has ended. Its history entry is written shortly afterwards.
     TransitionEnded {
-        /// Its id there.
+        /// Id of the history entry.
         id: String,
     },
 }
 
-/// What has changed in the CIB.
+/// Summary of a CIB change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CibChanges {
     /// The new version.
     pub version: String,
-    /// The changed elements; only the first ones if there are many.
+    /// The changed elements; truncated if there are many.
     pub elements: Vec<ElementChange>,
-    /// How many more there are.
+    /// Number of omitted elements.
     pub more: u32,
 }
 
@@ -515,7 +477,7 @@ pub struct CibChanges {
 pub struct ElementChange {
     /// `create`, `modify`, `move` or `delete`.
     pub change: String,
-    /// Its path, such as `/cib/configuration/resources/primitive[@id='vip']`.
+    /// The element's path, such as `/cib/configuration/resources/primitive[@id='vip']`.
     pub path: String,
 }
 
@@ -523,7 +485,6 @@ pub struct ElementChange {
 pub mod exit {
     use crm_fencer::Cause;
 
-    /// Success.
     pub const OK: i32 = 0;
     /// Generic error.
     pub const ERROR: i32 = 1;
@@ -537,16 +498,14 @@ pub mod exit {
     pub const DISCONNECT: i32 = 102;
     /// A named object does not exist.
     pub const NOSUCH: i32 = 105;
-    /// No quorum.
     pub const QUORUM: i32 = 106;
     /// Too many requests at once.
     pub const BUSY: i32 = 113;
-    /// Timeout.
     pub const TIMEOUT: i32 = 124;
-    /// It works, but something is wrong.
+    /// Working, but degraded.
     pub const DEGRADED: i32 = 190;
 
-    /// The status for fencing that has failed in this way.
+    /// Maps the cause of a fencing failure to an exit status.
     pub fn of_fencing(cause: Option<Cause>) -> i32 {
         match cause {
             Some(Cause::Missing) => NOSUCH,

@@ -1,8 +1,7 @@
 //! Secret parameter values that are stored outside the CIB, as described in `cibsecret(8)`.
 //!
-//! The CIB contains [`MARK`] in place of the value. Every node stores the value in a file that only
-//! root can read, `lrm/secrets/RESOURCE/PARAMETER` in its state folder, and the value's digest
-//! beside it in `PARAMETER.sign`.
+//! The CIB contains [`MARK`] in place of the value. Every node stores the value in a file that only root can
+//! read, `lrm/secrets/RESOURCE/PARAMETER` in its state directory, and the value's digest in `PARAMETER.sign`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -97,7 +96,7 @@ impl Place {
         Ok(Place { resource: resource.to_owned(), parameter: parameter.to_owned() })
     }
 
-    /// The files with the value and with its digest, relative to the folder of all secrets.
+    /// Returns the paths of the value file and the digest file under the secrets directory.
     pub fn files(&self, folder: &Path) -> (PathBuf, PathBuf) {
         let folder = folder.join(&self.resource);
         (folder.join(&self.parameter), folder.join(format!("{}.sign", self.parameter)))
@@ -110,20 +109,19 @@ impl fmt::Display for Place {
     }
 }
 
-/// A change: a new value, or its deletion.
+/// An update or deletion of a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The secret.
     pub place: Place,
     /// The new value; `None` deletes it.
     pub value: Option<Secret>,
 }
 
 impl Change {
-    /// Checks again what the constructors guarantee, as it may have come from a peer.
+    /// Revalidates the constructors' invariants, because the change may come from a peer.
     ///
     /// # Errors
-    /// The problem.
+    /// If the name or the value is invalid.
     pub fn check(&self) -> Result<(), String> {
         Place::new(&self.place.resource, &self.place.parameter)?;
         self.value.as_ref().map_or(Ok(()), |v| Secret::new(v.expose()).map(|_| ()))

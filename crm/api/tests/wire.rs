@@ -1,4 +1,4 @@
-//! Tools and daemon may be of different releases.
+//! Wire compatibility between tools and daemons of different releases.
 
 use crm_api::{Login, PROTOCOL, Request, Response};
 
