@@ -1,11 +1,11 @@
 //! Transient node attributes: one replica of a table that every node holds.
 //!
-//! Changes travel in the ring's total order, so all members compute the same table. One member, the
-//! writer, copies changes to the CIB's `<status>`, delayed by each attribute's dampening
-//! (`attrd_updater -d`). A node's values are removed when it leaves the membership. At the
-//! beginning of every view each node broadcasts its own values, as the authority on itself, and
-//! replicas are compared (`merge`). Remote nodes have no replica: one of the members that came together
-//! speaks for them, and their values stay until somebody removes them.
+//! Changes are delivered in the ring's total order, so all members compute the same table. One member, the
+//! writer, copies changes to the CIB's `<status>`, delayed by each attribute's dampening (`attrd_updater
+//! -d`). A node's values are removed when it leaves the membership. At the start of every view each node
+//! broadcasts its own values, which are authoritative, and replicas are compared (`merge`). Remote nodes have
+//! no replica: one member of each transitional set (the speaker) broadcasts their values, which persist until
+//! they are explicitly removed.
 
 #![forbid(unsafe_code)]
 
@@ -20,21 +20,18 @@ use serde::{Deserialize, Serialize};
 
 use merge::Merge;
 
-/// The change of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Set it.
     Set(String),
-    /// Add this much, starting at 0 if it was not a number; limited to INFINITY.
+    /// Increment, treating a non-numeric value as 0; capped at INFINITY.
     Add(i32),
-    /// Remove it.
     Delete,
-    /// Keep it; only the attribute's dampening changes.
+    /// Keep the value; only the attribute's dampening changes.
     Keep,
 }
 
 impl Change {
-    /// The new value in place of `old`: `None` to keep it, `Some(None)` to remove it.
+    /// Applies the change to `old`. Returns `None` to keep the value and `Some(None)` to remove it.
     pub fn result(&self, old: Option<&String>) -> Option<Option<String>> {
         match self {
             Change::Keep => None,
@@ -57,33 +54,30 @@ impl Change {
     }
 }
 
-/// How long an attribute waits for further changes before it is written to the CIB, in milliseconds.
+/// Delay in milliseconds before changes of an attribute are written to the CIB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dampening {
-    /// As before; a new attribute does not wait.
+    /// Keep the current delay; a new attribute has none.
     Keep,
-    /// So long if the attribute is new.
+    /// Set the delay only if the attribute is new.
     Initial(u64),
-    /// So long from now on.
+    /// Set the delay.
     Set(u64),
 }
 
-/// A change as it is broadcast.
+/// A change in its broadcast form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
-    /// The attribute.
     pub name: String,
-    /// The name of the node that it describes.
+    /// The name of the node that the attribute belongs to.
     pub node: String,
-    /// The change of the value.
     pub change: Change,
-    /// The attribute's dampening.
     pub dampening: Dampening,
     /// Never written to the CIB.
     pub private: bool,
-    /// The id of its block, if not the default one.
+    /// The id of the attribute set, if not the default.
     pub set: Option<String>,
-    /// A new attribute is a capacity of the node (`utilization`).
+    /// Create a new attribute as a `utilization` attribute.
     pub utilization: bool,
 }
 
@@ -116,16 +110,13 @@ pub enum Message {
     Own {
         /// The view's number; ignored in any other view.
         view: u64,
-        /// The values.
         values: Vec<Update>,
         /// Whether the sender's previous view had quorum.
         was_quorate: bool,
     },
     /// Removes all of a node's attributes whose name starts with the prefix (all if empty).
     Clear {
-        /// The node.
         node: String,
-        /// The prefix.
         prefix: String,
     },
 }
@@ -135,16 +126,13 @@ pub enum Message {
 pub enum Input {
     /// A new membership.
     View {
-        /// Its number.
         id: u64,
-        /// The nodes' names.
         members: Vec<String>,
         /// The names of all nodes of the cluster. All others are remote nodes.
         nodes: Vec<String>,
-        /// The member that speaks for remote nodes among those that this node came with.
+        /// The member of this node's transitional set that broadcasts the values of remote nodes.
         speaker: Option<String>,
-        /// Whether a member did not continue with this node from the end of the previous view, so
-        /// that its table may differ.
+        /// Whether any member is outside this node's transitional set, so that its table may differ.
         apart: bool,
         /// Whether the previous view had quorum.
         was_quorate: bool,
@@ -153,38 +141,36 @@ pub enum Input {
     Delivered(String, Message),
     /// Whether this node writes to the CIB from now on.
     Writer(bool),
-    /// Write everything again, because the CIB was replaced or somebody requested it.
+    /// Rewrite all attributes, on request or because the CIB was replaced.
     Refresh,
-    /// The members' attributes in the CIB, which may be outdated: those not in the table are to be
-    /// removed there.
+    /// The members' attributes in the CIB. Any that are not in the table are stale and are removed from the
+    /// CIB.
     Stored(Vec<Written>),
 }
 
-/// Effects for the driver to carry out.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Broadcast this message.
     Broadcast(Message),
     /// Write these values to the CIB's `<status>`.
     Write(Vec<Written>),
-    /// A problem that an operator should know about.
+    /// An error to report to the operator.
     Error(String),
-    /// A line for the log, about a change that this node writes to the CIB.
+    /// Log message about a change that this node writes to the CIB.
     Log(String),
 }
 
 /// One value for the CIB.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The node.
     pub node: String,
-    /// The attribute.
     pub name: String,
-    /// Its value, `None` to remove it.
+    /// `None` removes the attribute.
     pub value: Option<String>,
-    /// The id of its block, if not the default one.
+    /// The id of the attribute set, if not the default.
     pub set: Option<String>,
-    /// The block is `utilization` instead of `instance_attributes`.
+    /// Write to `utilization` instead of `instance_attributes`.
     pub utilization: bool,
 }
 
@@ -222,7 +208,8 @@ pub struct Attributes {
     table: BTreeMap<String, Attribute>,
     writer: bool,
     unwritten: BTreeMap<String, Unwritten>,
-    /// What the members broadcast at the beginning of the view; until all have, tables may differ.
+    /// State of the merge at the start of a view. Tables may differ until all members have broadcast their
+    /// values.
     merge: Option<Merge>,
     /// The view's number.
     view: u64,
@@ -256,7 +243,8 @@ impl Attributes {
         self.values_of(&self.local)
     }
 
-    /// Takes over what [`Attributes::own`] returned in an earlier daemon, except for values that are already set.
+    /// Restores the values that [`Attributes::own`] returned in a previous daemon, except for those already
+    /// set.
     pub fn restore(&mut self, own: Vec<Update>) {
         for update in own {
             if self.get(&self.local, &update.name).is_none() {
@@ -294,12 +282,11 @@ impl Attributes {
         self.write_due(now);
     }
 
-    /// To be called when the time of [`Attributes::poll_timeout`] has come.
+    /// Call when the deadline from [`Attributes::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.write_due(now);
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -381,8 +368,8 @@ impl Attributes {
         }
     }
 
-    /// As in Pacemaker, a new delay writes the changes that are waiting. Agents rely on this to delete a
-    /// dampened attribute at once.
+    /// As in Pacemaker, changing the delay flushes pending changes. Agents rely on this to delete a dampened
+    /// attribute immediately.
     fn flush_if_delay_changes(&mut self, now: Instant, name: &str, dampen_ms: u64) {
         if self.table.get(name).is_some_and(|attribute| attribute.dampen_ms != dampen_ms)
             && let Some(unwritten) = self.unwritten.get_mut(name)

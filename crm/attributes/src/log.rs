@@ -1,9 +1,9 @@
-//! Tells in the log who changes what. Only the writer does, so that each change is told once.
+//! Logs attribute changes and their origin. Only the writer logs, so each change appears once.
 
 use crate::{Attribute, Attributes, Change, Dampening, Effect, Message, Update};
 
 impl Attributes {
-    /// A change is about to be made.
+    /// Logs a change before it is applied.
     pub(crate) fn log(&mut self, sender: &str, change: &Message) {
         let Message::Update(updates) = change else { return };
         if !self.writer {

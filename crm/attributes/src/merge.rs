@@ -1,13 +1,12 @@
-//! Makes the replicas agree on one table, and detects if they do not.
+//! Makes the replicas converge on one table and detects divergence.
 //!
-//! When a view begins, every member broadcasts its own node's values. Together they are the new
-//! table, to which the changes since the beginning of the view are applied. The table is thus a
-//! function of what was broadcast in the view, and the same on all members whatever each had
-//! before. Having been a member of the previous view means nothing: the node may have been cut off
-//! or paused while the others continued.
+//! When a view begins, every member broadcasts its own node's values. Their union is the new table, to which
+//! the changes since the start of the view are applied. The table thus depends only on the broadcasts in the
+//! view and is identical on all members, regardless of their previous state. Membership in the previous view
+//! guarantees nothing: the node may have been partitioned or paused while the others continued.
 //!
-//! If all members came together from the previous view, they had the same table already. If not,
-//! that is a defect: it is logged and corrected.
+//! If all members are in the same transitional set, their tables must already be equal. A mismatch is a bug,
+//! and is logged and corrected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,15 +23,15 @@ const CHANGES_MAX: usize = 64 << 20;
 pub(crate) struct Merge {
     /// The values broadcast by each member so far.
     told: BTreeMap<String, Vec<Update>>,
-    /// The members among them whose previous view had quorum.
+    /// The members in `told` whose previous view had quorum.
     quorate: BTreeSet<String>,
-    /// What this member has said about itself.
+    /// The flag that this member broadcast.
     was_quorate: bool,
     /// The values expected if all members have the same table; `None` if they may differ.
     expected: Option<BTreeMap<String, Vec<Update>>>,
     /// The changes since the view began.
     changes: Vec<Message>,
-    /// Their approximate size.
+    /// Approximate size of `changes`.
     bytes: usize,
 }
 
@@ -40,7 +39,7 @@ impl Attributes {
     /// A digest of the whole table, if all members of the view have the same one.
     pub fn agreed(&self) -> Option<u64> {
         let mut digest = DefaultHasher::new();
-        // Members that came later do not know of an attribute that has lost its last value.
+        // Members that joined later do not know about attributes without values.
         for (name, attribute) in self.table.iter().filter(|(_, a)| !a.values.is_empty()) {
             (name, attribute).hash(&mut digest);
         }
@@ -68,12 +67,12 @@ impl Attributes {
         for unwritten in self.unwritten.values_mut() {
             unwritten.nodes.retain(stays);
         }
-        // An interrupted merge changes nothing: this is still the table from before it.
+        // An interrupted merge leaves the table unchanged.
         let was_quorate = self.merge.as_ref().map_or(was_quorate, |merge| merge.was_quorate);
         let same = self.merge.is_none() && !apart;
         let all = self.table.values().flat_map(|attribute| attribute.values.keys());
         let remote: BTreeSet<&String> = all.filter(|node| !members.contains(*node)).collect();
-        // The speaker may have come last, and not have heard of them yet.
+        // The speaker may have joined last and not have received the remote nodes' values yet.
         let all_speak = self.merge.is_some();
         let told_by = |member: &str| {
             let others = remote.iter().filter(|_| all_speak || speaker == Some(member));
@@ -169,7 +168,8 @@ impl Attributes {
     fn rebuild(&mut self, now: Instant, merge: Merge) {
         let old = std::mem::take(&mut self.table);
         for (node, values) in merge.told {
-            // Only remote nodes have others speak for them, and whoever had no quorum has missed changes.
+            // Only values of remote nodes are accepted from other nodes, and a member without quorum has
+            // missed changes.
             let speaks = merge.quorate.is_empty() || merge.quorate.contains(&node);
             let own = |u: &Update| u.node == node || (speaks && !self.members.contains(&u.node));
             for update in values.into_iter().filter(own).collect::<Vec<_>>() {

@@ -146,7 +146,7 @@ fn a_node_that_the_others_were_without_for_a_while_has_the_same_table_as_they() 
     members.update(&all, "n2", "ping", "100");
     members.update(&all, "n1", "old", "1");
     members.same(&all);
-    // The paused one is in no view without them, so it sees the same members return.
+    // The paused node installs no view without the others, so its membership appears unchanged.
     members.view(2, &[&["n1", "n2"]]);
     members.update(&["n1", "n2"], "n2", "ping", "200");
     members.update(&["n1", "n2"], "n1", "new", "1");
@@ -200,7 +200,7 @@ fn replicas_that_differ_without_a_reason_say_so_and_agree_again() {
     let mut members = Members::new(&all);
     members.view(1, &[&["n1"], &["n2"]]);
     members.update(&all, "n1", "a", "1");
-    // A change that only one of them has received.
+    // A change that only one replica has received.
     members.update(&["n2"], "n1", "a", "2");
     let errors = members.view(2, &[&all]);
     assert_eq!(errors.len(), 1, "{errors:?}");
@@ -210,7 +210,7 @@ fn replicas_that_differ_without_a_reason_say_so_and_agree_again() {
     assert_eq!(members.view(3, &[&all]), Vec::<String>::new());
 }
 
-/// A removed attribute leaves nothing behind on one member that it does not on the others.
+/// Removing an attribute must leave the same state on every member.
 #[test]
 fn writer_and_others_have_the_same_table_after_an_attribute_was_removed() {
     let all = ["n1", "n2"];
@@ -328,8 +328,8 @@ fn private_attributes_stay_out_of_the_cib() {
     assert_eq!(attributes.get("n1", "a"), Some("1"));
 }
 
-/// `attrd_updater(8)`: `--update` with `--delay` does not change the delay of an attribute that is
-/// there, `--update-both` does.
+/// `attrd_updater(8)`: `--update` with `--delay` does not change the delay of an existing attribute;
+/// `--update-both` does.
 #[test]
 fn only_a_new_attribute_takes_the_dampening_of_an_update() {
     let mut attributes = writer();
