@@ -1,7 +1,7 @@
-//! Self-signed certificates, for a server that has none configured.
+//! Self-signed certificates for a server that has no certificate configured.
 //!
-//! An X.509 certificate (RFC 5280) is a few nested values in DER (ITU-T X.690): each has a tag, a length
-//! and its content. This writes the one kind that is needed, signed by its own key.
+//! An X.509 certificate (RFC 5280) consists of nested tag-length-value items in DER (ITU-T X.690). This crate
+//! encodes only the one self-signed form that is needed.
 
 #![forbid(unsafe_code)]
 
@@ -12,7 +12,7 @@ use ring::error::Unspecified;
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 
-/// How long it is valid: who has accepted its fingerprint should not have to do so again.
+/// Validity period; long, so that users need not accept a new fingerprint.
 const YEARS: i64 = 10;
 
 const INTEGER: u8 = 0x02;
@@ -35,17 +35,16 @@ const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
 /// A certificate and its key, both in DER.
 pub struct Made {
-    /// The certificate.
     pub certificate: Vec<u8>,
-    /// As PKCS #8.
+    /// PKCS #8.
     pub key: Vec<u8>,
 }
 
-/// Makes a certificate for a host with these names and addresses; the first one is its subject.
-/// `now` is in seconds since the epoch.
+/// Generates a certificate for these host names and addresses; the first one is the subject. `now` is in
+/// seconds since the epoch.
 ///
 /// # Errors
-/// If the system has no random numbers.
+/// If the system's random number generator fails.
 pub fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
     let random = SystemRandom::new();
     let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
@@ -54,7 +53,7 @@ pub fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
 
     let mut serial = [0; 16];
     random.fill(&mut serial)?;
-    // Positive, and without a superfluous zero in front.
+    // Keep the serial positive and free of a leading zero byte.
     serial[0] = serial[0] & 0x7f | 0x40;
     let signed_by = value(SEQUENCE, &[value(OBJECT_ID, &[ECDSA_WITH_SHA256])]);
     let host = names.first().map_or("systole", String::as_str);
