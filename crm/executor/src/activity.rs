@@ -1,21 +1,20 @@
-//! Tracks whether resources may be active on this node, which decides how a stop counts that its
-//! agent refuses.
+//! Tracks whether resources may be active on this node, which determines the result of a refused stop.
 //!
-//! An agent refuses an action if it is missing, cannot exist, or returns "not installed" (5) or
-//! "wrong parameters" (2, 6), which OCF agents do before changing anything. A refused stop counts
-//! as a success if this executor has not begun to start the resource since it was last known to be
-//! stopped, and no monitor has found it or left that open: nothing can be running then, and a
-//! failed stop would have the node fenced because of a typo. If the resource may be active (say its
-//! agent was removed while it ran), the stop has failed, and the reason says so, as nobody else can
-//! tell whether it is still running.
+//! An action counts as refused if the agent is missing, has an invalid name, or returns "not installed" (5)
+//! or "wrong parameters" (2, 6), which OCF agents do before changing anything. A refused stop succeeds if
+//! this executor has not begun a start since the resource was last known to be stopped, and no monitor has
+//! found it running or been inconclusive. The resource cannot be running then, and a failed stop would get
+//! the node fenced because of a typo. If the resource may be active (for example, its agent was removed while
+//! it ran), the stop fails with a reason that explains this, because there is no other way to determine its
+//! state.
 //!
-//! Resources that an earlier daemon on this host started and did not stop may be active as well.
+//! Resources that a previous daemon on this host started and did not stop may also be active.
 
 use std::collections::BTreeMap;
 
 use crate::{Operation, Outcome, Status, code};
 
-/// Resources that may be active, and the previous knowledge if a start is in progress.
+/// Resources that may be active, with the prior state if a start is in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Activity(BTreeMap<String, State>);
 
@@ -23,7 +22,7 @@ pub(crate) struct Activity(BTreeMap<String, State>);
 enum State {
     /// Known to be stopped before the start that is in progress or whose result is unknown.
     Starting,
-    /// It was started here, or found running.
+    /// Started here, or found running.
     Active,
 }
 
@@ -38,19 +37,19 @@ fn is_refused(outcome: &Outcome) -> bool {
 }
 
 impl Activity {
-    /// An earlier daemon may have left these running.
+    /// `left_running` lists the resources that a previous daemon may have left running.
     pub(crate) fn new(left_running: impl Iterator<Item = String>) -> Activity {
         Activity(left_running.map(|resource| (resource, State::Active)).collect())
     }
 
-    /// An agent is being called.
+    /// Records the start of an agent call.
     pub(crate) fn begins(&mut self, operation: &Operation) {
         if matches!(operation.action.as_str(), "start" | "migrate_from") {
             self.0.entry(operation.resource.clone()).or_insert(State::Starting);
         }
     }
 
-    /// Updates the state after a call, and returns how it should be reported.
+    /// Updates the state after a call and returns the outcome to report.
     pub(crate) fn ended(&mut self, operation: &Operation, outcome: Outcome) -> Outcome {
         let resource = &operation.resource;
         let refused = is_refused(&outcome);
@@ -115,7 +114,7 @@ mod tests {
         Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, "the agent is not installed")
     }
 
-    /// How the last of these calls is reported, each given by its action and how the agent ended.
+    /// Runs these calls (action and agent outcome) and returns the reported outcome of the last one.
     fn last(calls: &[(&str, Outcome)]) -> Outcome {
         let mut activity = Activity::default();
         let mut reported = None;
@@ -160,7 +159,7 @@ mod tests {
         ];
         for refusal in refusals() {
             for way in ways_to_run {
-                // That its monitor is refused as well says nothing about the resource.
+                // A refused monitor gives no information about the resource.
                 let rest = [("monitor", refusal.clone()), ("start", refusal.clone())];
                 let stop = ("stop", refusal.clone());
                 let calls: Vec<_> = way.iter().cloned().chain(rest).chain([stop]).collect();

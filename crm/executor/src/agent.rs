@@ -1,13 +1,13 @@
-//! Agents that can never be called.
+//! Validation of agent names.
 
 use crate::Agent;
 
 impl Agent {
-    /// Why no node can ever call the agent: its name does not lead to a file. Such an agent counts as
+    /// Returns the reason if the agent's name cannot resolve to a file on any node. Such an agent counts as
     /// not installed.
     ///
-    /// Fence agents are left to the code that runs them, so that a device has the same rule for its name
-    /// as a resource and when it fences.
+    /// Fence agent names are validated by the code that runs them, so the same rule applies whether a device
+    /// is used as a resource or for fencing.
     pub fn flaw(&self) -> Option<String> {
         if self.class == "stonith" {
             return None;
@@ -17,13 +17,13 @@ impl Agent {
         Some(format!("{self} cannot be an agent: '{impossible}' is not a possible name"))
     }
 
-    /// Whether its resources are connections to remote nodes.
+    /// Whether this is the agent of remote node connections.
     pub fn is_remote_connection(&self) -> bool {
         let parts = (self.class.as_str(), self.provider.as_deref(), self.name.as_str());
         parts == ("ocf", Some("pacemaker"), "remote")
     }
 
-    /// Whether this can be the name of a file in an agents' folder. Unit names may contain further
+    /// Whether `name` is a valid file name in an agent directory. Unit names may contain additional
     /// characters.
     fn is_possible(&self, name: &str) -> bool {
         let is_unit = matches!(self.class.as_str(), "systemd" | "service");

@@ -1,15 +1,15 @@
-//! The environment of agents: OCF Resource Agent API 1.1, and what Pacemaker adds to it.
+//! The agent environment: OCF Resource Agent API 1.1 plus Pacemaker's additions.
 
 use crate::{OWN_PARAMS, Operation};
 
-/// Where OCF agents are installed.
+/// Installation directory of OCF agents.
 pub const OCF_ROOT: &str = "/usr/lib/ocf";
 
 /// The prefix of the lines in which an agent explains its exit status.
 pub const EXIT_REASON_PREFIX: &str = "ocf-exit-reason:";
 
-/// What resource, fence and alert agents inherit from Pacemaker's daemons. Agents parse the output of
-/// other programs, so it must not be translated.
+/// Variables that resource, fence and alert agents inherit from Pacemaker's daemons. Agents parse the output
+/// of other programs, so that output must not be localized.
 pub const INHERITED: [(&str, &str); 6] = [
     ("LC_ALL", "C"),
     ("OCF_OUTPUT_FORMAT", "text"),

@@ -1,20 +1,17 @@
-//! The executor of one node: calls agents, one at a time for each resource, and repeats recurring
-//! operations at their interval.
+//! The executor of one node: calls agents, one at a time per resource, and repeats recurring operations at
+//! their interval.
 //!
-//! Pure: it neither starts processes nor reads a clock. It requests a run with [`Effect::Run`], its
-//! end with [`Effect::Kill`], and learns the result from [`Input::Finished`].
+//! Pure: it neither starts processes nor reads a clock. It starts a run with [`Effect::Run`], kills it with
+//! [`Effect::Kill`], and receives the result as [`Input::Finished`].
 //!
 //! Invariants:
 //! - at most one agent runs for a resource at any time;
-//! - every [`Input::Execute`] is answered by exactly one [`Effect::Report`] (a recurring operation:
-//!   by one for its first run and by one for every later change of its result; every other run is an
-//!   [`Effect::Unchanged`]);
-//! - a run that exceeds its time-out is killed once, and reported as timed out however its process
-//!   ends;
-//! - what a resource was started with is kept before its agent is called, and is what it is stopped
-//!   with;
-//! - an agent that cannot exist is never called;
-//! - a stop that its agent refuses has failed only if the resource may be active (`activity.rs`).
+//! - every [`Input::Execute`] is answered by exactly one [`Effect::Report`] (a recurring operation reports
+//!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`]);
+//! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits;
+//! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
+//! - an agent with an invalid name is never called;
+//! - a stop that the agent refuses fails only if the resource may be active (`activity.rs`).
 
 #![forbid(unsafe_code)]
 
@@ -53,9 +50,9 @@ pub mod code {
     pub const PROMOTED: i32 = 8;
     /// Failed in the promoted role.
     pub const PROMOTED_FAILED: i32 = 9;
-    /// Active, but in a condition that makes a failure more likely.
+    /// Active, but degraded: a failure is more likely.
     pub const DEGRADED: i32 = 190;
-    /// The same in the promoted role.
+    /// Degraded in the promoted role.
     pub const DEGRADED_PROMOTED: i32 = 191;
 }
 
@@ -66,7 +63,6 @@ pub struct Agent {
     pub class: String,
     /// The provider, for `ocf`.
     pub provider: Option<String>,
-    /// The agent's name.
     pub name: String,
 }
 
@@ -83,7 +79,6 @@ pub struct Operation {
     pub timeout_ms: u64,
     /// Delay before the first run in milliseconds.
     pub start_delay_ms: u64,
-    /// The agent to call.
     pub agent: Agent,
     /// Parameters and meta-attributes, passed in the agent's environment.
     pub params: Vec<(String, String)>,
@@ -92,27 +87,27 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Whether the resource may be active, or promoted, because of it.
+    /// Whether this operation can make the resource active or promoted.
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
     }
 
-    /// Whether it has the running resource use new parameters. Before OCF 1.1, `reload` did that.
+    /// Whether this operation applies new parameters to a running resource. Before OCF 1.1, `reload` did
+    /// that.
     pub fn is_reload(&self) -> bool {
         matches!(self.action.as_str(), "reload-agent" | "reload")
     }
 }
 
-/// How a run ended, seen from outside the agent. The numbers are those of `op-status` in the CIB.
+/// Execution status of a run, independent of the agent's exit code. Corresponds to `op-status` in the CIB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
     /// The agent ran and returned an exit code.
     Done,
     /// The recurring operation was cancelled.
     Cancelled,
-    /// It did not end in time.
     TimedOut,
-    /// It could not be started, or was killed.
+    /// The agent could not be spawned, or was killed.
     Error,
     /// The agent is not installed.
     NotInstalled,
@@ -134,7 +129,6 @@ impl Status {
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// How it ended.
     pub status: Status,
     /// The OCF exit code.
     pub code: i32,
@@ -159,17 +153,14 @@ impl Outcome {
 /// The report of a result to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The requested operation.
     pub operation: Operation,
     /// The number of the call on this node, starting at 1.
     pub call: u32,
-    /// Its result.
     pub outcome: Outcome,
-    /// When the run began.
     pub started: Instant,
-    /// How long it ran.
+    /// Execution time.
     pub ran: Duration,
-    /// How long it had waited in the resource's queue.
+    /// Time spent in the resource's queue.
     pub queued: Duration,
 }
 
@@ -180,105 +171,90 @@ pub struct RunId(pub u64);
 /// Inputs of the executor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// Carry out this operation.
+    /// Execute this operation.
     Execute(Operation),
-    /// Stop the recurring operation `action` with this interval. With the interval 0, an operation
-    /// that has yet to begin is not carried out.
+    /// Cancel the recurring operation `action` with this interval. With interval 0, cancel a queued one-shot
+    /// operation.
     Cancel {
-        /// The resource.
         resource: String,
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
         /// The tag of the cancellation itself.
         tag: String,
     },
     /// Forget the resource: its recurring operations end without a report.
     Forget {
-        /// The resource.
         resource: String,
     },
-    /// An operator has deleted the resource's history: if the next probe finds it running with the
-    /// configured parameters, these replace those of its start.
+    /// An operator has deleted the resource's history. If the next probe finds the resource running with the
+    /// configured parameters, they replace the start parameters.
     Refresh {
-        /// The resource.
         resource: String,
     },
     /// A run has ended.
     Finished {
-        /// The run.
         run: RunId,
-        /// Its outcome.
         outcome: Outcome,
     },
-    /// A migration to this node begins: the resource may arrive with this operation's parameters.
+    /// Announces an inbound migration: the resource may arrive with this operation's parameters.
     Expect(Operation),
-    /// A node is lost, or was temporarily: migrations to it that have not begun end without calling
-    /// their agents.
+    /// A node was lost, possibly temporarily. Queued migrations to it end without calling their agents.
     TargetLost {
-        /// The node's name.
         node: String,
     },
-    /// The others consider this node down: from now on nothing is carried out but the stops of
-    /// everything that was started, until [`Effect::AllStopped`].
+    /// The peers consider this node down. Stop every started resource, execute nothing else, and finish with
+    /// [`Effect::AllStopped`].
     StopAll {
-        /// What the cluster adds to the parameters of each call, such as the node's name.
+        /// Parameters that the cluster adds to each call, such as the node name.
         added: Vec<(String, String)>,
     },
-    /// An external event suggests a failure: the recurring monitors that can tell run at once, but each
-    /// at most every two seconds because of such events.
+    /// An external event suggests a failure. Run the affected recurring monitors immediately, rate-limited to
+    /// one such run per monitor every two seconds.
     CheckNow(Suspect),
     /// Report this operation as failed without calling an agent.
     Fail {
-        /// The operation.
         operation: Operation,
-        /// The reason.
         reason: String,
     },
 }
 
-/// Effects for the driver to carry out.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Call the agent; [`Input::Finished`] is always expected.
     Run {
-        /// The run's number.
         run: RunId,
-        /// The operation with its parameters.
         operation: Operation,
-        /// What has to be stored as with [`Effect::Keep`] before the agent is called. If that
-        /// fails, the run ends with an error and the agent is not called.
+        /// Start parameters to persist, as for [`Effect::Keep`], before the agent is called. If that fails,
+        /// the run ends with an error and the agent is not called.
         keep: Option<StartedWith>,
     },
-    /// Store what a resource was started with, or delete it, in a place that outlives the daemon
-    /// but not the host. A daemon restarted on the same host is given the stored values.
+    /// Store or delete a resource's start parameters. The storage must survive a daemon restart but not a
+    /// reboot; a restarted daemon is given the stored values.
     Keep {
-        /// The resource.
         resource: String,
-        /// What it was started with; `None` once it has stopped.
+        /// The start parameters; `None` once the resource has stopped.
         with: Option<StartedWith>,
     },
     /// Kill the run's process group; [`Input::Finished`] is still expected.
     Kill {
-        /// Which run.
         run: RunId,
     },
     /// A result for the controller.
     Report(Report),
-    /// A recurring operation has had the same result as before.
+    /// A recurring operation returned the same result as before.
     Unchanged(Report),
     /// A recurring operation that has reported before will not run again. The report has its last exit
     /// code, and the status [`Status::Cancelled`].
     Retired(Report),
-    /// The end of [`Input::StopAll`]: no agent is called any more.
+    /// [`Input::StopAll`] has completed; no more agents will be called.
     AllStopped {
         /// Resources that may still be running because their stops have failed.
         left: Vec<String>,
     },
     /// An operation has ended, as requested by the cancellation with this tag.
     Cancelled {
-        /// The operation that ended, as it was requested; `None` if there was none.
+        /// The cancelled operation as originally requested; `None` if there was none.
         operation: Option<Operation>,
         /// The cancellation's tag.
         tag: String,

@@ -1,4 +1,4 @@
-//! The queues of operations.
+//! Per-resource operation queues.
 
 mod ending;
 mod events;
@@ -16,21 +16,21 @@ use ending::Ending;
 
 pub use events::Suspect;
 
-/// How long a killed process group may take to end before its run is abandoned.
+/// Grace period for a killed process group to exit before its run is abandoned.
 const KILL_GRACE: Duration = Duration::from_secs(5);
-/// The parameter of a `migrate_to` that names the node it goes to.
+/// The `migrate_to` parameter that names the target node.
 const MIGRATE_TARGET: &str = "CRM_meta_migrate_target";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Recurring {
     operation: Operation,
     call: u32,
-    /// When it runs next; `None` while it is queued or running.
+    /// Time of the next run; `None` while queued or running.
     due: Option<Instant>,
     last: Option<(Status, i32)>,
-    /// Whether there was an event that the last run may have come too early for.
+    /// Whether the last run may have started too early to observe an event.
     again: bool,
-    /// Until then, events do not bring its next run forward.
+    /// Rate limit: events do not trigger a run before this time.
     rests_until: Instant,
 }
 
@@ -40,7 +40,8 @@ pub(crate) struct Job {
     call: u32,
     queued_at: Instant,
     not_before: Instant,
-    /// A probe with other parameters than those of the start. It only counts if it finds the resource.
+    /// A probe whose parameters differ from the start parameters. Its result counts only if it finds the
+    /// resource.
     tentative: bool,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// The run whose agent should be killed early, unless that has been requested already.
+    /// Returns the id of the run to kill early, unless a kill was already requested.
     pub(crate) fn give_up(&mut self, now: Instant) -> Option<RunId> {
         let begun = std::mem::replace(&mut self.timed_out, true);
         (!begun).then(|| {
@@ -74,8 +75,7 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// The jobs that may be the next one: a recurring operation that is delayed does not hold up
-    /// what comes after it.
+    /// The jobs eligible to run next. A delayed recurring operation does not block the jobs behind it.
     fn candidates(&self) -> impl Iterator<Item = &Job> {
         let once = self.waiting.iter().position(|job| job.operation.interval_ms == 0);
         self.waiting.iter().take(once.map_or(usize::MAX, |at| at + 1))
@@ -92,22 +92,22 @@ pub struct Executor {
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) calls: u32,
     runs: u64,
-    /// Runs that were given up although their agents could not be ended, with the resource: they
-    /// may still start or promote it.
+    /// Abandoned runs whose agents could not be killed, each with its resource. They may still start or
+    /// promote the resource.
     unended: BTreeMap<RunId, String>,
     pub(crate) ending: Option<Ending>,
 }
 
 impl Executor {
-    /// Creates an executor without running calls. `started` is what an earlier daemon on this host
-    /// has left running: everything stored by [`Effect::Keep`].
+    /// Creates an idle executor. `started` holds the resources that a previous daemon on this host left
+    /// running, as stored by [`Effect::Keep`].
     pub fn new(started: BTreeMap<String, StartedWith>) -> Executor {
         let activity = Activity::new(started.keys().cloned());
         Executor { activity, started: Started::new(started), ..Executor::default() }
     }
 
-    /// The executor for the same remote node after a new connection: it knows nothing of what was under
-    /// way before. `calls` is the highest number of a call in the node's history.
+    /// Returns the executor for the same remote node after a reconnect, without the previous in-flight
+    /// operations. `calls` is the highest call id in the node's history.
     pub fn reconnected(&self, started: BTreeMap<String, StartedWith>, calls: u32) -> Executor {
         let calls = calls.max(self.calls);
         Executor { runs: self.runs, calls, ..Executor::new(started) }
@@ -148,12 +148,11 @@ impl Executor {
         self.advance(now);
     }
 
-    /// To be called when the time of [`Executor::poll_timeout`] has come.
+    /// Call when the deadline from [`Executor::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -167,8 +166,7 @@ impl Executor {
         lanes.chain(self.recurring.values().filter_map(|r| r.due)).min()
     }
 
-    /// Whether something may run here because of this executor: a started resource, one that may
-    /// arrive by a migration, or an agent.
+    /// Whether this executor may have anything running: a started resource, an inbound migration or an agent.
     pub fn runs_anything(&self) -> bool {
         self.started.iter().next().is_some() || self.pending().next().is_some()
     }
@@ -209,8 +207,8 @@ impl Executor {
         self.enqueue(now, operation, call);
     }
 
-    /// Ends recurring operations. The requester of one that has not reported yet is still waiting
-    /// for its first report, and is told that there will be none.
+    /// Cancels recurring operations. One that has not reported yet is reported now, because its requester is
+    /// still waiting.
     fn end_recurring(&mut self, now: Instant, ends: impl Fn(&(String, String, u64)) -> bool) {
         let ended: Vec<_> = self.recurring.extract_if(.., |key, _| ends(key)).collect();
         for (key, Recurring { operation, call, last, .. }) in ended {
@@ -278,8 +276,8 @@ impl Executor {
         }));
     }
 
-    /// Queued migrations were requested when the target was present and expected them. When that
-    /// host returns it may have rebooted, and expects nothing.
+    /// Queued migrations were requested while the target was present and expecting them. When the target
+    /// returns, it may have rebooted and no longer expect them.
     fn end_migrations(&mut self, now: Instant, target: &str) {
         let goes_there = |operation: &Operation| {
             let to = operation.params.iter().find(|(name, _)| name == MIGRATE_TARGET);
@@ -369,8 +367,7 @@ impl Executor {
         });
         match prepared {
             Ok(keep) => {
-                // Without this record nobody could stop the resource after a change of its
-                // parameters.
+                // Without this record, the resource could not be stopped after a parameter change.
                 assert!(
                     operation.action != "start"
                         || operation.agent.class == "stonith"
@@ -393,7 +390,7 @@ impl Executor {
         };
         let current = lane.current.take().expect("the lane was found by its run");
         if current.job.tentative && (current.timed_out || !finds(&outcome)) {
-            // It may still run with the parameters of its start.
+            // The resource may still be running with its start parameters.
             return lane.waiting.push_front(current.job);
         }
         let Job { operation, call, queued_at, .. } = current.job;
@@ -450,7 +447,7 @@ impl Executor {
     }
 }
 
-/// Whether an action ends the recurring operations of its resource, as it changes what they expect.
+/// Whether an action cancels the resource's recurring operations, because it changes their expected result.
 pub fn ends_monitors(action: &str) -> bool {
     let moves = matches!(action, "stop" | "migrate_to" | "migrate_from");
     moves || matches!(action, "promote" | "demote" | "reload-agent" | "reload")
@@ -552,7 +549,7 @@ mod tests {
         );
         executor.handle(at(3), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
         assert!(runs(&drain(&mut executor)).is_empty());
-        // A migration in progress continues: its agent finds out what becomes of it.
+        // An in-flight migration continues; its agent determines the outcome.
         executor.handle(at(4), Input::Execute(migration));
         executor.handle(at(5), Input::TargetLost { node: "n2".into() });
         assert_eq!(runs(&drain(&mut executor)), [(RunId(2), "migrate_to")]);
@@ -603,7 +600,7 @@ mod tests {
         executor.handle(at(6), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
         executor.handle(at(7), Input::Execute(op("a", "promote", 0)));
         assert_eq!(runs(&drain(&mut executor)), [(RunId(2), "promote")]);
-        // A start that is delayed is not overtaken by the stop that undoes it.
+        // A stop does not overtake the delayed start that it undoes.
         let delayed = Operation { start_delay_ms: 60_000, ..op("b", "start", 0) };
         executor.handle(at(8), Input::Execute(delayed));
         executor.handle(at(9), Input::Execute(op("b", "stop", 0)));
@@ -683,7 +680,7 @@ mod tests {
             drain(&mut executor);
             executor.handle(at(1), end());
             assert!(is_cancelled(&drain(&mut executor)));
-            // Nobody is interested in the current run any more.
+            // The result of the current run is no longer needed.
             executor.handle(at(2), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
             let effects = drain(&mut executor);
             assert!(!effects.iter().any(|e| matches!(e, Effect::Report(_))), "{effects:?}");

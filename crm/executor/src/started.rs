@@ -1,14 +1,14 @@
-//! Remembers the parameters that resources were started with.
+//! Records the parameters that resources were started with.
 //!
-//! A stop has to undo its start, so it needs the parameters of that start: the configured ones may
-//! have changed since, or be gone together with the resource. The same applies to everything else
-//! that concerns the running resource (demotions, notifications, probes).
+//! A stop must undo its start, so it needs the start parameters: the configured ones may have changed since,
+//! or been deleted with the resource. The same applies to all other operations on the running resource
+//! (demote, notify, probe).
 //!
-//! The options of its clone are kept too. Once the clone is deleted, plans no longer have them, and
-//! agents such as `pgsql` would refuse to demote, and report a stop without having done anything.
+//! Clone options are recorded too. Once the clone is deleted, plans no longer contain them, and agents such
+//! as `pgsql` would refuse to demote and report a successful stop without doing anything.
 //!
-//! A refresh is how an operator says that the resource has been changed by hand: the next probe tries
-//! the configured parameters first, and they are kept if it finds the resource.
+//! With a refresh, an operator declares that the resource was changed manually: the next probe tries the
+//! configured parameters first, and records them if it finds the resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,20 +22,18 @@ use crate::{Agent, Operation, Outcome, Status, code};
 pub struct StartedWith {
     /// The agent that was called.
     pub agent: Agent,
-    /// Its parameters, sorted by name, without those that the cluster adds for each call, but with
-    /// the options of its clone.
+    /// Sorted by name. Includes the clone options, but not the parameters that the cluster adds per call.
     pub params: Vec<(String, String)>,
-    /// A migration may bring the resource here at any time, so not finding it is not conclusive
-    /// yet.
+    /// An inbound migration may complete at any time, so a "not running" result is not conclusive yet.
     #[serde(default)]
     pub inbound: bool,
 }
 
-/// The name of a parameter that lists, separated by spaces, the parameters that are configured for
-/// one operation only. The other operations on the resource do not get those.
+/// Name of the parameter that lists, separated by spaces, the operation-specific parameters. These are not
+/// passed to other operations on the resource.
 pub const OWN_PARAMS: &str = "CRM_meta_own_params";
 
-/// The meta-attributes from which an agent learns that its resource is an instance of a clone.
+/// The meta-attributes that identify a resource to its agent as a clone instance.
 const CLONE_OPTIONS: [&str; 10] = [
     "clone",
     "clone_max",
@@ -104,12 +102,12 @@ fn is_added(name: &str) -> bool {
 
 /// Resources that were started on a node and are not known to have stopped since.
 ///
-/// The executor keeps this for its own node. For a remote node all members keep it as well, as any of
-/// them may be the next one to be connected to it: they follow what is ordered and reported.
+/// The executor tracks this for its own node. For a remote node, all members track it from the requests and
+/// results, because any of them may become the next connection host.
 #[derive(Clone, Debug, Default)]
 pub struct Started {
     kept: BTreeMap<String, StartedWith>,
-    /// Those of them that have been refreshed, and not probed since.
+    /// Resources that have been refreshed and not probed since.
     refreshed: BTreeSet<String>,
 }
 
@@ -119,35 +117,34 @@ pub(crate) fn finds(outcome: &Outcome) -> bool {
 }
 
 impl Started {
-    /// What was kept earlier.
+    /// Restores previously persisted state.
     pub fn new(kept: BTreeMap<String, StartedWith>) -> Started {
         Started { kept, refreshed: BTreeSet::new() }
     }
 
-    /// The resources with what they were started with.
+    /// The resources and their start parameters.
     pub fn all(&self) -> &BTreeMap<String, StartedWith> {
         &self.kept
     }
 
-    /// Another member is told to carry this out.
+    /// Records an operation that another member was instructed to execute.
     pub fn ordered(&mut self, operation: &Operation) {
-        // It refuses what is refused here.
+        // On an error, the executing member rejects the operation too.
         let _ = self.prepare(&mut operation.clone());
     }
 
-    /// Another member has told what it knows: this adds what is not known here.
+    /// Adds the entries received from another member that are missing here.
     pub fn learn(&mut self, told: BTreeMap<String, StartedWith>) {
         for (resource, with) in told {
             self.kept.entry(resource).or_insert(with);
         }
     }
 
-    /// The resources and their parameters.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &StartedWith)> {
         self.kept.iter().map(|(resource, with)| (resource.as_str(), with))
     }
 
-    /// Those that were started here, as opposed to those that may arrive.
+    /// Resources started here, excluding inbound migrations.
     pub(crate) fn here(&self) -> impl Iterator<Item = &str> {
         self.iter().filter(|(_, with)| !with.inbound).map(|(resource, _)| resource)
     }
@@ -158,8 +155,8 @@ impl Started {
         }
     }
 
-    /// Whether an operation that is about to run is the first probe after a refresh, and has other
-    /// parameters than the start had.
+    /// Whether the operation is the first probe after a refresh and its parameters differ from the start
+    /// parameters.
     pub(crate) fn is_tentative(&mut self, operation: &Operation) -> bool {
         let is_probe = operation.action == "monitor" && operation.interval_ms == 0;
         let has_agent = |with: &StartedWith| with.agent == operation.agent;
@@ -169,13 +166,12 @@ impl Started {
             && self.differs(operation)
     }
 
-    /// Prepares an operation for its run. A start is recorded: the returned value has to be stored
-    /// in a place that outlives the daemon before the agent is called. Operations on a running
-    /// resource get the parameters of its start.
+    /// Prepares an operation for execution. For a start, the returned value must be persisted before the
+    /// agent is called. Operations on a running resource get its start parameters.
     ///
     /// # Errors
-    /// A resource that is still running with other parameters is not started: its next stop could
-    /// undo only one of the two.
+    /// If the resource to start is still running with other parameters: the next stop could undo only one of
+    /// the two starts.
     pub(crate) fn prepare(
         &mut self,
         operation: &mut Operation,
@@ -198,7 +194,8 @@ impl Started {
                 let with = StartedWith::of(operation);
                 Ok(Some(self.set(&operation.resource, with)))
             }
-            // The target would expect something that was never started: stop and start instead.
+            // The target would expect parameters that the resource was never started with. Force a stop and
+            // start.
             "migrate_to" if self.differs(operation) => Err(Outcome::broken(
                 Status::Error,
                 code::ERROR,
@@ -228,15 +225,15 @@ impl Started {
         }
     }
 
-    /// Whether the resource was started here with other parameters than the operation has.
+    /// Whether the resource's start parameters differ from the operation's.
     fn differs(&self, operation: &Operation) -> bool {
         let started = self.kept.get(&operation.resource).filter(|with| !with.inbound);
         started.is_some_and(|with| !with.matches(operation))
     }
 
-    /// A resource may arrive here by a migration, with the parameters of that migration.
+    /// Records an inbound migration and its parameters.
     pub(crate) fn expect(&mut self, migration: &Operation) -> Option<StartedWith> {
-        // What an earlier migration announced may have had other parameters.
+        // An earlier inbound migration may have had other parameters.
         let known = self.kept.get(&migration.resource).is_some_and(|with| !with.inbound);
         let with = StartedWith { inbound: true, ..StartedWith::of(migration) };
         (!known).then(|| self.set(&migration.resource, with))
@@ -249,7 +246,7 @@ impl Started {
         operation: &Operation,
         outcome: &Outcome,
     ) -> Option<Option<StartedWith>> {
-        // A start that took too long may have succeeded.
+        // A start that timed out may have succeeded.
         let late = outcome.status == Status::TimedOut && operation.action == "start";
         if (outcome.status != Status::Done && !late) || operation.interval_ms > 0 {
             return None;
@@ -260,17 +257,17 @@ impl Started {
                 return None;
             }
             let known = known.filter(|with| with.inbound);
-            // A migration has brought it, or somebody else has started or changed it.
+            // The resource was migrated here, or started or changed outside the cluster.
             let with = known.unwrap_or_else(|| StartedWith::of(operation));
             let with = StartedWith { inbound: false, ..with };
             return Some(Some(self.set(&operation.resource, with)));
         }
         let with = self.kept.get(&operation.resource)?;
         match (operation.action.as_str(), outcome.code) {
-            // A resource that is on its way here can still arrive after a stop that found nothing.
+            // An inbound migration can still complete after a stop that found nothing.
             ("stop", code::OK) if !with.inbound => {}
             ("monitor", code::NOT_RUNNING) if !with.inbound => {}
-            // The record may be of an order that was refused, or from a member that was away.
+            // The record may stem from a rejected request, or from a member that was absent.
             ("start", _) if *with != StartedWith::of(operation) => {
                 let with = StartedWith::of(operation);
                 return Some(Some(self.set(&operation.resource, with)));
@@ -315,7 +312,7 @@ mod tests {
         }
     }
 
-    /// An executor, and what its driver has stored.
+    /// An executor and its driver's persisted state.
     struct Rig {
         executor: Executor,
         kept: BTreeMap<String, StartedWith>,
@@ -329,7 +326,7 @@ mod tests {
             Rig { executor, kept, reports: Vec::new(), called: Vec::new() }
         }
 
-        /// Carries an operation out; the agent returns this code.
+        /// Executes an operation whose agent returns `code`.
         fn run(&mut self, operation: Operation, code: i32) {
             self.input(Input::Execute(operation), code);
         }

@@ -1,8 +1,7 @@
-//! Emergency stop on a node that the others consider down: everything it started is stopped.
+//! Emergency stop of all started resources on a node that its peers consider down.
 //!
-//! Nobody is left to order the stops, so all begin at once, and those that fail because of another
-//! resource (such as a file system still in use by a database) are repeated in a second and a third
-//! round.
+//! No DC is available to order the stops, so all begin at once. Stops that fail because of another resource
+//! (such as a file system still in use by a database) are retried in a second and a third round.
 
 use std::time::Duration;
 
@@ -11,9 +10,8 @@ use membership_base::Instant;
 use crate::started::StartedWith;
 use crate::{Effect, Executor, Operation};
 
-/// Number of rounds.
 const ROUNDS: u32 = 3;
-/// Time limit of a stop: the configured ones are no longer known.
+/// Timeout of each stop. The configured timeouts are no longer known.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Progress of the emergency stop.
@@ -26,8 +24,7 @@ pub(crate) struct Ending {
 }
 
 impl Executor {
-    /// From now on nothing is carried out but the stops of started resources. Running agents are
-    /// killed.
+    /// Kills running agents and from then on executes only the stops of started resources.
     pub(crate) fn stop_all(&mut self, now: Instant, added: Vec<(String, String)>) {
         if self.ending.is_some() {
             return;
@@ -104,7 +101,7 @@ mod tests {
         std::iter::from_fn(|| executor.poll_effect()).collect()
     }
 
-    /// The agents that are called.
+    /// Returns the requested agent calls.
     fn calls(executor: &mut Executor) -> Vec<(RunId, String)> {
         let call = |effect| match effect {
             Effect::Run { run, operation, .. } => {

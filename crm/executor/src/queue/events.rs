@@ -1,5 +1,5 @@
-//! Events that suggest a failure: a process has ended, or an address was removed. They prove nothing,
-//! but the monitors that can tell run at once, instead of when they are due.
+//! Events that suggest a failure, such as a process exit or an address removal. An event only triggers an
+//! immediate run of the affected monitors.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,19 +9,18 @@ use membership_base::Instant;
 use super::Recurring;
 use crate::{Executor, Operation};
 
-/// The time between two runs of a monitor because of events: a network interface that goes up and down
-/// all the time costs no more than monitors with this interval.
+/// Minimum interval between event-triggered runs of a monitor. Bounds the cost of a flapping network
+/// interface.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The time that an address may be gone without a failure. Tools remove addresses and add them again at
-/// once, and so does the agent `vip` if the kernel has removed others with its own.
+/// Grace period for a removed address. Tools remove and immediately re-add addresses, and so does the `vip`
+/// agent if the kernel has removed other addresses along with its own.
 const SETTLE: Duration = Duration::from_millis(100);
-/// The parameter with which agents such as `IPaddr2` and `vip` are given their address.
+/// The address parameter of agents such as `IPaddr2` and `vip`.
 const ADDRESS: &str = "ip";
 
-/// What may have failed.
+/// The resources that an event may affect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Suspect {
-    /// A resource.
     Resource(String),
     /// The resources whose parameter `ip` is this address.
     Address(IpAddr),
@@ -67,8 +66,8 @@ impl Recurring {
         }
     }
 
-    /// To be called after each run: one that may have been too early for an event is followed by another,
-    /// unless it has found a change.
+    /// Call after each run. If the run may have been too early to observe an event and found no change,
+    /// schedules another one.
     pub(super) fn look_again(&mut self, now: Instant, has_changed: bool) {
         if std::mem::take(&mut self.again) && !has_changed {
             self.hurry(now + SETTLE);
@@ -93,7 +92,7 @@ mod tests {
         Input::CheckNow(Suspect::Address(ip.parse().unwrap()))
     }
 
-    /// The resources whose agents are called.
+    /// Returns the resources whose agents are called.
     fn called(executor: &mut Executor) -> Vec<(RunId, String)> {
         let effects = std::iter::from_fn(|| executor.poll_effect());
         let run = |effect| match effect {
@@ -103,7 +102,7 @@ mod tests {
         effects.filter_map(run).collect()
     }
 
-    /// Has all agents that are called at this time find their resources running; returns these.
+    /// Completes all agent calls due at `now` with "running" and returns their resources.
     fn all_is_well(executor: &mut Executor, now: Instant) -> Vec<String> {
         let called = called(executor);
         for (run, _) in &called {
@@ -166,7 +165,7 @@ mod tests {
         }
     }
 
-    /// What an event is about may take a moment to show: a container's runtime may not know yet.
+    /// The effect of an event may be visible only after a delay, for example in a container runtime.
     #[test]
     fn a_monitor_that_finds_nothing_after_an_event_looks_again_and_then_runs_as_usual() {
         let mut executor = monitoring(&[("web", "image", "web:1")]);
