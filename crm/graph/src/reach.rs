@@ -1,11 +1,11 @@
-//! Which actions wait for which, and which are never carried out.
+//! Reachability and cycle detection in the transition graph.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Action, Transition};
 
 impl Transition {
-    /// The actions that are part of a cycle, or lead from one cycle to another. They are never carried out.
+    /// The actions that are part of a cycle or on a path between cycles. They are never executed.
     pub fn in_cycles(&self) -> Vec<&Action> {
         let ids: BTreeSet<u32> = self.synapses.iter().map(|synapse| synapse.action.id).collect();
         let edges = self.edges().filter(|(first, _)| ids.contains(first));
@@ -15,15 +15,15 @@ impl Transition {
         actions.filter(|action| behind.contains(&action.id) && ahead.contains(&action.id)).collect()
     }
 
-    /// The ids of the actions that are carried out if nothing fails: they wait neither for a cycle nor for an action
-    /// outside of the graph.
+    /// The ids of the actions that are executed if nothing fails: they depend neither on a cycle nor on an
+    /// action outside the graph.
     pub fn doable(&self) -> BTreeSet<u32> {
         let never = self.outside.iter().map(|outside| (outside.action.id, outside.action.id));
         let blocked = unreachable(self.edges().chain(never));
         self.synapses.iter().map(|s| s.action.id).filter(|id| !blocked.contains(id)).collect()
     }
 
-    /// The ids of an action and of all that wait for it, directly or indirectly.
+    /// The ids of an action and of all its transitive dependents.
     pub fn waiting_for(&self, id: u32) -> BTreeSet<u32> {
         let edges: BTreeSet<(u32, u32)> = self.edges().collect();
         let (mut found, mut todo) = (BTreeSet::from([id]), vec![id]);

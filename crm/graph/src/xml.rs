@@ -7,7 +7,6 @@ use cib_xml::{Doc, NodeId};
 use crate::{Action, ActionKind, Transition};
 
 impl Transition {
-    /// The graph as a document.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("transition_graph");
         let root = doc.root_id();
