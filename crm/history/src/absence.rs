@@ -1,45 +1,42 @@
-//! The story of a node's absence from the membership.
+//! Timeline of a node outage.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A time in which a node was not a member, from the moment when the others noticed. Times are
-/// wall-clock milliseconds since the epoch, by the clocks of the DCs.
+/// A period in which a node was not a member, starting when its peers detected the loss. Times are wall-clock
+/// milliseconds since the epoch, by the clocks of the DCs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {
-    /// The node.
     pub node: String,
-    /// Since when.
     pub since_ms: u64,
-    /// It was shut down in an orderly way, so nobody waited for it.
+    /// The node shut down gracefully, so no grace period applied.
     pub announced: bool,
-    /// When and why the others stopped waiting for it to return.
+    /// Set once the node has been declared lost.
     pub given_up: Option<GivenUp>,
-    /// When its fence was confirmed.
+    /// Time at which fencing was confirmed.
     pub fenced_ms: Option<u64>,
-    /// When it was a member again.
+    /// Time at which the node rejoined.
     pub back_ms: Option<u64>,
 }
 
-/// Why a missing node was not waited for any longer.
+/// The decision to declare a missing node lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenUp {
     /// The time of the decision, in milliseconds since the epoch.
     pub at_ms: u64,
-    /// The DC that has made it.
+    /// The DC that made the decision.
     pub by: String,
-    /// What it was based on.
     pub reason: Reason,
 }
 
-/// What shows that a missing node will not return.
+/// Reason for declaring a node lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reason {
-    /// It had not returned in time.
+    /// The grace period expired.
     TimeOver,
-    /// Its fence device said that it was off.
+    /// The fence device reported the node as powered off.
     PowerOff,
 }
 
@@ -53,7 +50,7 @@ impl fmt::Display for Reason {
 }
 
 impl Absence {
-    /// What happened after the node had gone, each as a clause. Times count from then on.
+    /// The events of the outage, one clause each. Times are relative to its start.
     pub fn events(&self) -> Vec<String> {
         let after = |at_ms: u64| {
             let tenths = at_ms.saturating_sub(self.since_ms) / 100;
@@ -69,7 +66,7 @@ impl Absence {
 }
 
 impl fmt::Display for Absence {
-    /// The story as a sentence that begins with the node.
+    /// Formats the timeline as a sentence that begins with the node name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = if self.announced { "was shut down" } else { "went missing" };
         write!(f, "{} {how}", self.node)?;

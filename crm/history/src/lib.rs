@@ -1,12 +1,12 @@
-//! The record of configuration changes and of the cluster's reactions.
+//! History of configuration changes and transitions.
 //!
-//! Every node passes what it receives in the ring's total order to its [`Recorder`] ([`Fact`]), so
-//! the nodes' records agree; the recorder turns it into [`Entry`]s, which a driver stores. All
-//! members know about changes and operation results anyway; the rest of a transition, its cause and
-//! its end, is broadcast by the DC ([`Note`]).
+//! Every node passes the [`Fact`]s that it receives in the ring's total order to its [`Recorder`], so the
+//! nodes' histories agree. The recorder turns them into [`Entry`]s, which a driver stores. All members
+//! already receive changes and operation results; the DC additionally broadcasts the cause and the end of
+//! each transition ([`Note`]).
 //!
-//! The record is for people. No decision of the cluster depends on it, so it may be written late,
-//! and the last entries may be missing after a power loss.
+//! The history is informational. No cluster decision depends on it, so it may be written late, and the last
+//! entries may be missing after a power loss.
 
 #![forbid(unsafe_code)]
 
@@ -22,12 +22,12 @@ use serde::{Deserialize, Serialize};
 pub use absence::{Absence, GivenUp, Reason};
 pub use recorder::Recorder;
 
-/// The largest patchset in an entry, in bytes of XML. Of larger ones only the fact is recorded.
+/// Maximum patchset size in an entry, in bytes of XML. Larger changes are recorded without their patchset.
 pub const PATCH_MAX: usize = 1 << 20;
 /// Maximum number of results in the entry of one transition; further ones are counted.
 pub const ACTIONS_MAX: usize = 4096;
 
-/// Identifies a transition permanently: its number, and the run of its DC.
+/// Globally unique transition id: the transition number and the DC's UUID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransitionId {
     /// The number, as in transition keys.
@@ -54,27 +54,22 @@ impl fmt::Display for TransitionId {
     }
 }
 
-/// What the DC broadcasts about a transition.
+/// The DC's broadcast about a transition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Note {
-    /// It has started.
     Begun {
-        /// The transition.
         id: TransitionId,
-        /// Its cause, in words.
+        /// Human-readable cause.
         reason: String,
         /// The number of actions, without pseudo-actions.
         planned: u32,
-        /// The file with the plan's input on the DC, if one was saved.
+        /// The scheduler input file on the DC, if one was saved.
         input: Option<String>,
     },
-    /// It has ended.
     Ended {
-        /// The transition.
         id: TransitionId,
-        /// Its outcome.
         outcome: Outcome,
-        /// Why it ended early, if it did.
+        /// The abort reason, if any.
         why: Option<String>,
         /// The number of actions that were not started, including pseudo-actions.
         left: u32,
@@ -85,13 +80,13 @@ pub enum Note {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// Everything was done.
+    /// All actions completed.
     Complete,
-    /// It was aborted in favour of a new plan.
+    /// Aborted in favour of a new plan.
     Stopped,
-    /// The remaining actions depended on something that is not part of it.
+    /// The remaining actions depended on an action outside the transition.
     Terminated,
-    /// Its DC was lost.
+    /// The DC was lost.
     Lost,
 }
 
@@ -113,20 +108,18 @@ pub struct Changed {
     pub from: String,
     /// The version after.
     pub to: String,
-    /// The patchset.
     pub patch: Arc<Doc>,
-    /// The node that it came from.
+    /// The originating node.
     pub node: String,
-    /// Who requested it; `None` if the CIB was synchronized from `node`.
+    /// The requester; `None` if the CIB was synchronized from `node`.
     pub asked: Option<Asked>,
 }
 
 /// The requester of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Asked {
-    /// The user.
     pub user: String,
-    /// The program.
+    /// The client program.
     pub client: String,
     /// The program's command, if known.
     pub command: String,
@@ -145,25 +138,23 @@ pub enum Fact {
     Note {
         /// The DC's name.
         dc: String,
-        /// What it says.
         note: Note,
     },
     /// An operation has ended on a node.
     Result {
         /// The transition key.
         key: String,
-        /// Its result.
         action: Action,
     },
     /// Fencing has ended.
     Fenced(Action),
-    /// There is something new to tell about the absence of a node.
+    /// A node outage has begun or been updated.
     Absence(Absence),
     /// This many facts were lost.
     Lost(u64),
 }
 
-/// An entry of the record.
+/// A history entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum Entry {
@@ -171,19 +162,19 @@ pub enum Entry {
     Change(Change),
     /// A transition that has ended.
     Transition(Transition),
-    /// The absence of a node. There may be a later entry about the same one, which then says more.
+    /// A node outage. A later entry may update the same outage.
     Absence(Absence),
     /// A gap: this many facts could not be recorded.
     Gap {
         /// Wall-clock milliseconds since the epoch.
         at_ms: u64,
-        /// How many.
         lost: u64,
     },
 }
 
 impl Entry {
-    /// When it happened (a transition or an absence: when it started), wall-clock milliseconds since the epoch.
+    /// Time of the entry (the start, for a transition or an outage), in wall-clock milliseconds since the
+    /// epoch.
     pub fn at_ms(&self) -> u64 {
         match self {
             Entry::Change(change) => change.at_ms,
@@ -193,7 +184,7 @@ impl Entry {
         }
     }
 
-    /// Its id; absences and gaps have none.
+    /// The entry's id; `None` for outages and gaps.
     pub fn id(&self) -> Option<&str> {
         match self {
             Entry::Change(change) => Some(&change.id),
@@ -208,15 +199,15 @@ impl Entry {
 pub struct Change {
     /// `ADMIN_EPOCH.EPOCH` of the resulting configuration.
     pub id: String,
-    /// When, wall-clock milliseconds since the epoch.
+    /// Wall-clock milliseconds since the epoch.
     pub at_ms: u64,
     /// The version before.
     pub from: String,
     /// The version after.
     pub to: String,
-    /// The user who asked for it.
+    /// The requesting user.
     pub user: String,
-    /// The user's program.
+    /// The client program.
     pub client: String,
     /// The program's command, if known.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -224,7 +215,7 @@ pub struct Change {
     /// The operation's name, such as `cib_modify`; `taken over` for another member's CIB that won
     /// when partitions merged.
     pub operation: String,
-    /// The node that it came from.
+    /// The originating node.
     pub node: String,
     /// The names of the old and new schema, if they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -237,33 +228,30 @@ pub struct Change {
     pub reverse: Option<String>,
 }
 
-/// A transition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {
-    /// Its number and the first part of its DC's UUID.
+    /// The transition number and the first part of the DC's UUID.
     pub id: String,
-    /// When it began, wall-clock milliseconds since the epoch.
+    /// Start time in wall-clock milliseconds since the epoch.
     pub at_ms: u64,
-    /// When it ended.
     pub ended_ms: u64,
     /// The DC's name.
     pub dc: String,
-    /// Its cause, in words.
+    /// Human-readable cause.
     pub reason: String,
-    /// The id of the last configuration change before it.
+    /// The id of the last configuration change before the transition.
     pub configuration: String,
-    /// The file with its input on the DC, if one was saved.
+    /// The scheduler input file on the DC, if one was saved.
     pub input: Option<String>,
-    /// How it ended.
     pub outcome: Outcome,
-    /// Why it ended early, if it did.
+    /// The abort reason, if any.
     pub why: Option<String>,
-    /// How many actions were planned, pseudo-actions not counted.
+    /// Number of planned actions, excluding pseudo-actions.
     pub planned: u32,
     /// The number of actions that were not started, including pseudo-actions.
     pub left: u32,
-    /// Results that arrived while it was in progress. Before them, fences that ended between the previous
-    /// transition and this one.
+    /// Fencing operations that ended since the previous transition, followed by the results received during
+    /// this one.
     pub actions: Vec<Action>,
     /// The number of further results, which are not recorded.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -281,9 +269,8 @@ fn is_zero(number: &u64) -> bool {
 /// A finished operation or fence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
-    /// When it ended, wall-clock milliseconds since the epoch.
+    /// End time in wall-clock milliseconds since the epoch.
     pub at_ms: u64,
-    /// The node.
     pub node: String,
     /// The resource; empty for a fence.
     pub resource: String,
@@ -291,13 +278,13 @@ pub struct Action {
     pub action: String,
     /// The interval in milliseconds, 0 if it runs once.
     pub interval_ms: u64,
-    /// Its duration, if known.
+    /// Execution time, if known.
     pub ran_ms: Option<u64>,
     /// The exit code, for an operation.
     pub code: Option<i32>,
     /// Whether the result was as expected.
     pub good: bool,
-    /// Whether it was requested by an earlier transition.
+    /// Whether an earlier transition requested the action.
     #[serde(default, skip_serializing_if = "is_false")]
     pub earlier: bool,
     /// Details: an exit reason, or the device that confirmed a fence.
@@ -305,19 +292,19 @@ pub struct Action {
 }
 
 impl Action {
-    /// What it has found, if it is a probe that has not failed.
+    /// The resource state found by a successful probe; `None` for any other action.
     pub fn finding(&self) -> Option<&'static str> {
         finding(&self.action, self.interval_ms, self.code?)
     }
 
-    /// Whether it has failed: the finding of a probe may be unexpected, but is not a failure.
+    /// Whether the action failed. An unexpected probe result is not a failure.
     pub fn has_failed(&self) -> bool {
         !self.good && self.finding().is_none()
     }
 }
 
-/// The state in which a probe that ended with this OCF exit code has found its resource; `None` if
-/// it has failed, or is not a probe.
+/// Maps a probe's OCF exit code to the resource state; `None` if the probe failed or the action is not a
+/// probe.
 pub fn finding(action: &str, interval_ms: u64, code: i32) -> Option<&'static str> {
     match code {
         _ if (action, interval_ms) != ("monitor", 0) => None,

@@ -10,22 +10,21 @@ use crate::{
     TransitionId,
 };
 
-/// Turns facts into entries. It holds its own copy of the configuration and applies every change to
-/// it, so it can compute reverse patchsets whatever the cluster's configuration has become in the
-/// meantime.
+/// Turns facts into entries. The recorder applies every change to its own copy of the configuration, so it
+/// can compute reverse patchsets even if the cluster's configuration has changed since.
 pub struct Recorder {
     /// `None` after facts were lost.
     cib: Option<Tracked>,
     current: Option<(TransitionId, Transition)>,
-    /// Fences that have ended since the last transition did. They are recorded with the next one, as a
-    /// confirmed fence is a reason to plan. Beyond [`ACTIONS_MAX`], only the fencing history has them.
+    /// Fencing operations that ended since the last transition. They are recorded with the next one, which
+    /// confirmed fencing triggers. Those beyond [`ACTIONS_MAX`] appear only in the fencing history.
     fences: Vec<Action>,
     /// The id of the last change.
     configuration: String,
 }
 
-/// The CIB without status, before and after the last change; a reverse patchset is their
-/// difference. Copying a large CIB for every change would cost more than everything else.
+/// The CIB without status, before and after the last change; a reverse patchset is their difference. Copying
+/// a large CIB for every change would dominate the cost.
 struct Tracked {
     before: Doc,
     after: Doc,
@@ -40,7 +39,7 @@ impl Tracked {
         Tracked { before: doc.clone(), after: doc, last: None }
     }
 
-    /// Applies a change; false if it does not match, and then this copy is of no further use.
+    /// Applies a change. Returns false if the patch does not apply, which invalidates this copy.
     fn change(&mut self, patch: &Doc) -> bool {
         let behind = self.last.replace(patch.clone());
         behind.is_none_or(|last| apply(&mut self.before, &last)) && apply(&mut self.after, patch)
@@ -111,7 +110,7 @@ impl Recorder {
             operation: "taken over".to_owned(),
             ..crate::Asked::default()
         });
-        // Changes of the root's attributes only tell by whom and when.
+        // Changes of the root's attributes only record author and time.
         let text = |mut doc: Doc| {
             let root = doc.root().children_named("change");
             let own: Vec<_> = root.filter(is_of_root).map(|c| c.id()).collect();
@@ -322,7 +321,7 @@ mod tests {
         assert_eq!((transition.at_ms, transition.ended_ms, transition.left), (10, 30, 2));
         assert!(!transition.actions[0].good);
         assert!(recorder.record(40, Fact::Note { dc: "n1".into(), note: ended }).is_empty());
-        // The DC of the second one is lost: another DC starts its own.
+        // The second transition's DC is lost, and a new DC starts a transition.
         recorder.record(50, begun(2));
         let entries = recorder.record(60, begun(3));
         assert!(matches!(&entries[..], [Entry::Transition(t)] if t.outcome == Outcome::Lost));
