@@ -6,11 +6,11 @@ use crm_api::{Idle, Request, Response, exit};
 
 use crate::{Client, Error};
 
-/// The minimum time from one check to the next.
+/// Minimum interval between checks.
 const POLL: Duration = Duration::from_millis(250);
 /// The minimum timeout of a request, so that an idle cluster has time to answer.
 const REQUEST_MIN: Duration = Duration::from_secs(1);
-/// How many checks in a row must find nothing to do in a cluster that has no barrier.
+/// Number of consecutive idle checks required if the cluster does not support the barrier.
 const POLLS_WITHOUT_BARRIER: u32 = 3;
 
 impl Client {
@@ -41,20 +41,20 @@ impl Client {
     }
 }
 
-/// How [`wait`] has ended.
+/// Result of [`wait`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Waited {
     /// The DC is idle, and the caller's condition holds.
     Done,
-    /// The timeout has expired, with what the cluster is waiting for if it has said so.
+    /// The timeout has expired. Contains what the cluster is waiting for, if reported.
     TimedOut(Option<String>),
 }
 
-/// Waits until the DC is idle and a condition holds. `check` calls [`Client::await_idle`] with the
-/// given timeout, then evaluates the condition, and returns both results.
+/// Waits until the DC is idle and a condition holds. `check` calls [`Client::await_idle`] with the given
+/// timeout, then evaluates the condition, and returns both results.
 ///
-/// If the cluster has no barrier, the condition has to hold several times in a row instead. So it
-/// should include that the CIB shows nothing left to do.
+/// If the cluster does not support the barrier, the condition must hold several times in a row instead. It
+/// should therefore also check that the CIB shows no pending work.
 ///
 /// # Errors
 /// The first error of `check`.
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::{Stream, encode};
 
-    /// The result of a wait whose checks return exactly these.
+    /// Runs a wait whose checks return exactly these results.
     fn play(timeout: Duration, checks: &[(Idle, bool)]) -> Waited {
         let mut checks = checks.iter().cloned();
         let waited = wait(timeout, |_| checks.next().ok_or("too many checks")).unwrap();

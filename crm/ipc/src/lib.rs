@@ -1,7 +1,7 @@
-//! Frames on the daemon's socket, and a blocking client for tools, also on other hosts.
+//! Framing for the daemon's socket, and a blocking client for local and remote tools.
 //!
-//! A frame is a length (4 bytes, little endian, of what follows), the lowest and the highest version
-//! of the protocol that its sender can use (1 byte each), and one postcard-encoded [`Request`] or
+//! A frame consists of a length (4 bytes, little endian, excluding itself), the lowest and the highest
+//! protocol version that the sender supports (1 byte each), and one postcard-encoded [`Request`] or
 //! [`Response`].
 
 #![forbid(unsafe_code)]
@@ -23,69 +23,66 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
-/// The largest frame that is taken.
+/// Maximum frame size.
 pub const FRAME_MAX: usize = 256 << 20;
 
-/// The names of the daemons that can run alone.
+/// The names of the daemons that can run stand-alone.
 pub const ALONE: [&str; 3] = [ATTRIBUTES, EXECUTOR, FENCER];
 /// The attribute manager.
 pub const ATTRIBUTES: &str = "pacemaker-attrd";
-/// The executor, which only runs alone.
+/// The executor, which exists as a daemon only in stand-alone mode.
 pub const EXECUTOR: &str = "pacemaker-execd";
 /// The fencer.
 pub const FENCER: &str = "pacemaker-fenced";
 
-/// The folder with the sockets: `SYSTOLE_RUN_DIR`, by default `/run/systole`.
+/// The socket directory: `SYSTOLE_RUN_DIR`, by default `/run/systole`.
 pub fn run_dir() -> PathBuf {
     std::env::var_os("SYSTOLE_RUN_DIR").unwrap_or_else(|| "/run/systole".into()).into()
 }
 
-/// Where the daemon listens.
+/// Path of the daemon's socket.
 pub fn socket_path() -> PathBuf {
     socket_of(&run_dir(), "systole")
 }
 
-/// Where the daemon `name` listens.
+/// Socket path of the daemon `name`.
 pub fn socket_of(run_dir: &Path, name: &str) -> PathBuf {
     run_dir.join(format!("{name}.sock"))
 }
 
-/// Why there is no answer.
+/// Error of a request to the daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nobody listens.
+    /// Connecting to the local socket failed.
     #[error(
         "cannot reach the cluster daemon at {path}: {source}; start it with \
          'systemctl start systole' (or 'systole daemon')"
     )]
     Connect {
-        /// The socket.
         path: String,
-        /// The system's reason.
         source: io::Error,
     },
-    /// There is no connection to a node from this host.
+    /// Connecting to a node from another host failed.
     #[error("cannot connect to the cluster at {server}: {reason}")]
     Away {
-        /// The node and its port.
+        /// Host and port.
         server: String,
-        /// Why, in words.
         reason: String,
     },
     /// The connection broke.
     #[error("the connection to the cluster daemon broke: {0}")]
     Broken(#[from] io::Error),
-    /// The daemon does not answer.
+    /// The request timed out.
     #[error(
         "the cluster daemon on this node has not answered within {0} s: it may be waiting for \
          other nodes or a disk, or be overloaded; see 'systole status' and its log. What was \
          asked for may still be done"
     )]
     TimedOut(u64),
-    /// What came makes no sense.
+    /// The message is malformed.
     #[error("the cluster daemon speaks another protocol: {0}")]
     Protocol(String),
-    /// The program at the other end is of another release.
+    /// The peer runs an incompatible release.
     #[error(
         "this tool and the cluster daemon on this node are of different releases, which do not \
          understand each other ({ours} of their protocol here, {0} at the other end): restart the \
@@ -93,18 +90,17 @@ pub enum Error {
         ours = PROTOCOL
     )]
     Release(Versions),
-    /// The daemon says no.
+    /// The daemon rejected the request.
     #[error("{reason}")]
     Failed {
         /// Exit status for the tool.
         code: i32,
-        /// Why, in words.
         reason: String,
     },
 }
 
 impl Error {
-    /// The exit status that a tool ends with.
+    /// The tool's exit status for this error.
     pub fn exit_code(&self) -> i32 {
         match self {
             Error::Connect { .. } | Error::Away { .. } | Error::Broken(_) => exit::DISCONNECT,
@@ -115,10 +111,10 @@ impl Error {
     }
 }
 
-/// A message as a frame.
+/// Encodes a message as a frame.
 ///
 /// # Errors
-/// If it is larger than [`FRAME_MAX`].
+/// If the frame is larger than [`FRAME_MAX`].
 pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, Error> {
     let bytes = vec![0, 0, 0, 0, PROTOCOL.lowest, PROTOCOL.highest];
     let mut bytes =
@@ -131,10 +127,10 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// A message from what follows a frame's length.
+/// Decodes a frame body (the bytes after the length).
 ///
 /// # Errors
-/// If the sender is of a release that we do not understand, or the bytes are no such message.
+/// If the sender's release is incompatible, or the message is malformed.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let [lowest, highest, message @ ..] = body else {
         return Err(Error::Protocol(format!("a frame of {} bytes", body.len())));
@@ -147,23 +143,23 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     PROTOCOL.common(theirs).ok_or(Error::Release(theirs))?;
     postcard::from_bytes(message).map_err(|error| match theirs == PROTOCOL {
         true => Error::Protocol(error.to_string()),
-        // Something that only one of the releases has.
+        // A message that only one of the two releases supports.
         false => Error::Release(theirs),
     })
 }
 
-/// How long the daemon may take for an answer.
+/// Default response timeout.
 pub const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// How long the daemon may take to answer this request.
+/// Returns the response timeout for this request.
 pub fn time_for(request: &Request) -> Duration {
     match request {
-        // Answered once the fence has ended: several devices, each tried more than once.
+        // The response comes when fencing ends, which may take several devices and retries.
         Request::Fence { timeout_ms, delay_ms, .. } => {
             let delay = Duration::from_millis(delay_ms.unwrap_or(0));
             ANSWER_TIME + Duration::from_millis(*timeout_ms).saturating_mul(4).saturating_add(delay)
         }
-        // It may answer only to the second action that is tried.
+        // The device may respond only to the second action that is tried.
         Request::Alone(Command::AskDevice { timeout_ms, .. }) => {
             ANSWER_TIME + Duration::from_millis(*timeout_ms).saturating_mul(2)
         }
@@ -202,7 +198,7 @@ impl Stream {
 /// A tool's connection to a daemon.
 pub struct Client {
     stream: Stream,
-    /// For the next answer; for ever if there is none.
+    /// Timeout for the next response; `None` waits indefinitely.
     patience: Option<Duration>,
     /// The daemon's highest version of the protocol, once it has answered.
     version: Option<u8>,
@@ -212,12 +208,12 @@ impl Client {
     /// Connects to the local daemon.
     ///
     /// # Errors
-    /// If nobody listens.
+    /// If the daemon is not listening.
     pub fn connect() -> Result<Client, Error> {
         Client::connect_to(&socket_path())
     }
 
-    /// Connects to a daemon that runs alone; `None` if there is none of this name.
+    /// Connects to a stand-alone daemon; `None` if none of this name is running.
     pub fn connect_to_alone(name: &str) -> Option<Client> {
         Client::connect_to(&socket_of(&run_dir(), name)).ok()
     }
@@ -225,7 +221,7 @@ impl Client {
     /// Connects to the daemon that listens at `path`.
     ///
     /// # Errors
-    /// If nobody listens.
+    /// If no daemon is listening.
     pub fn connect_to(path: &Path) -> Result<Client, Error> {
         match UnixStream::connect(path) {
             Ok(stream) => Client::over(Stream::Local(stream)),
@@ -248,11 +244,11 @@ impl Client {
         Ok(())
     }
 
-    /// Asks and waits for the answer; a refusal is an error. After [`Request::Subscribe`],
-    /// [`Client::receive`] waits for events without a limit.
+    /// Sends a request and waits for the response. After [`Request::Subscribe`], [`Client::receive`] waits
+    /// for events without a timeout.
     ///
     /// # Errors
-    /// If the connection breaks, there is no answer in time, or the daemon says no.
+    /// If the connection breaks, the request times out, or the daemon rejects it.
     pub fn ask(&mut self, request: &Request) -> Result<Response, Error> {
         self.wait_for(Some(time_for(request)))?;
         self.send(request)?;
@@ -263,24 +259,24 @@ impl Client {
         Ok(response)
     }
 
-    /// Asks without waiting: answers come in the order of the requests. Who asks more than the
-    /// daemon reads ahead has to take answers in between.
+    /// Sends a request without waiting; responses arrive in request order. A caller that pipelines more
+    /// requests than the daemon reads ahead must receive responses in between.
     ///
     /// # Errors
     /// If the connection breaks.
     pub fn send(&mut self, request: &Request) -> Result<(), Error> {
         let Err(error) = self.stream.write_all(&encode(request)?) else { return Ok(()) };
-        // The daemon hangs up on whom it refuses, and has said why before.
+        // When the daemon rejects a client, it sends the reason before closing the connection.
         match self.receive() {
             Err(refusal @ Error::Failed { .. }) => Err(refusal),
             _ => Err(self.broken(error)),
         }
     }
 
-    /// Waits for the next answer or event.
+    /// Waits for the next response or event.
     ///
     /// # Errors
-    /// If the connection breaks, nothing comes in time, or the daemon says no.
+    /// If the connection breaks, the timeout expires, or the daemon rejects the request.
     pub fn receive(&mut self) -> Result<Response, Error> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).map_err(|error| self.broken(error))?;
@@ -301,7 +297,7 @@ impl Client {
         if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) {
             return Error::Broken(error);
         }
-        // A late answer must not pass for that of the next request.
+        // A late response must not be mistaken for the response to the next request.
         let _ = self.stream.shutdown();
         Error::TimedOut(self.patience.unwrap_or(ANSWER_TIME).as_secs())
     }
@@ -341,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_request_of_an_earlier_release_is_refused_and_not_taken_for_another_one() {
-        // Its second byte is the request, which must not pass for a version.
+        // In the old format the second byte is the request, which must not be read as a version.
         for body in [&[2, PROTOCOL.highest][..], &[2, PROTOCOL.highest, 0], &[2, 255, 0, 0]] {
             let refused = decode::<Request>(body).unwrap_err();
             assert!(matches!(refused, Error::Release(v) if v == Versions::new(2, 2)), "{refused}");

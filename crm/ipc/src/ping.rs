@@ -1,4 +1,4 @@
-//! Asking a member whether it is alive.
+//! Liveness check of a member.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -27,7 +27,8 @@ impl Client {
     }
 }
 
-/// All members answer this. The daemon caches answers by their time span, so each request has its own.
+/// A request that all members answer. The daemon caches responses by time range, so each request uses a
+/// unique range.
 fn empty_log_request() -> Request {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let from_ms = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);

@@ -1,7 +1,7 @@
-//! The connection to a cluster from another host.
+//! Connection to a cluster from another host.
 //!
-//! Both sides prove by a certificate that they belong to each other before anything else is read;
-//! then the tool logs in. The frames are those of the local socket.
+//! Both sides authenticate with mutual TLS before any data is read; then the tool logs in. The framing is the
+//! same as on the local socket.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -22,19 +22,19 @@ use tokio_rustls::rustls::{
 
 use crate::{ANSWER_TIME, Client, Error, Stream, encode};
 
-/// The largest login, as a frame.
+/// Maximum size of a login frame.
 pub const LOGIN_MAX: usize = 4096;
 
-/// The files, in PEM format, with which one side proves who it is and checks the other one.
+/// PEM files for mutual TLS authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
-    /// The authority that has issued the certificates of both sides.
+    /// The CA that issued the certificates of both sides.
     pub authority: PathBuf,
-    /// The own certificate.
+    /// This side's certificate.
     pub own: PathBuf,
-    /// Its key.
+    /// This side's private key.
     pub key: PathBuf,
-    /// Certificates that are no longer valid.
+    /// Certificate revocation list.
     pub revoked: Option<PathBuf>,
 }
 
@@ -63,10 +63,10 @@ impl Certificates {
         Ok(Loaded { roots: Arc::new(roots), chain, key, revoked })
     }
 
-    /// For the side that is connected to.
+    /// Builds the server-side TLS configuration.
     ///
     /// # Errors
-    /// Which file cannot be used, and why.
+    /// If a file is unusable. The message names the file and the reason.
     pub fn for_server(&self) -> Result<Arc<ServerConfig>, String> {
         let Loaded { roots, chain, key, revoked } = self.load()?;
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
@@ -94,7 +94,7 @@ impl Certificates {
     }
 }
 
-/// All parts of a PEM file; there has to be one.
+/// Reads all items of a PEM file; at least one is required.
 fn read<T, I: Iterator<Item = Result<T, E>>, E: std::fmt::Display>(
     path: &Path,
     parts: impl Fn(&Path) -> Result<I, E>,
@@ -109,7 +109,7 @@ fn read<T, I: Iterator<Item = Result<T, E>>, E: std::fmt::Display>(
     }
 }
 
-/// The cryptography of all TLS connections.
+/// The crypto provider for all TLS connections.
 #[expect(deprecated, reason = "it lacks post-quantum algorithms, which need a C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(crypto::ring::default_provider())
@@ -118,7 +118,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 /// A node that accepts connections from other hosts.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Its name or address, which its certificate has to contain.
+    /// Host name or address; must match the node's certificate.
     pub host: String,
     /// `remote-tls-port` of the cluster.
     pub port: u16,
@@ -130,7 +130,7 @@ impl Client {
     /// Connects to a node from another host.
     ///
     /// # Errors
-    /// If nobody listens there, a certificate is not accepted, or the login is refused.
+    /// If the node is not listening, a certificate is rejected, or the login fails.
     pub fn connect_from_afar(server: &Server, login: &Login) -> Result<Client, Error> {
         let away = |reason: String| Error::Away {
             server: format!("{} port {}", server.host, server.port),
@@ -146,7 +146,7 @@ impl Client {
         let logged_in = logged_in.map_err(Error::from).and_then(|()| client.receive());
         match logged_in {
             Ok(_) => Ok(client),
-            // That is how a certificate that is not accepted shows.
+            // A rejected certificate surfaces as a broken connection.
             Err(Error::Broken(error)) => Err(away(error.to_string())),
             Err(error) => Err(error),
         }
