@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use cib_model::parse_bool;
 use text_base::Lookalike;
 
-/// Where the files are, by distribution; those that exist are read in this order, and the last
-/// value of a name counts.
+/// Distribution-specific paths. Existing files are read in this order, and the last assignment wins.
 pub const FILES: [&str; 4] = [
     "/etc/default/pacemaker",
     "/etc/sysconfig/pacemaker",
@@ -16,18 +15,16 @@ pub const FILES: [&str; 4] = [
 
 /// One known variable.
 pub struct Variable {
-    /// Its name.
     pub name: &'static str,
-    /// Its value if it is not set.
     pub default: Option<&'static str>,
-    /// What it is for.
+    /// Description.
     pub about: &'static str,
-    /// Why it has no effect; `None` if it is in force.
+    /// The reason if the variable has no effect; `None` if it is effective.
     pub idle: Option<&'static str>,
     pub(crate) values: Values,
 }
 
-/// The values of a variable.
+/// The value type of a variable.
 #[derive(Clone, Copy)]
 pub(crate) enum Values {
     Any,
@@ -40,11 +37,11 @@ pub(crate) enum Values {
     OneOf(&'static [&'static str]),
 }
 
-/// The permissions that a log file has at most.
+/// Most permissive mode allowed for a log file.
 pub const LOG_MODE_MAX: u32 = 0o640;
 
 impl Values {
-    /// Their type, in the words of agents' metadata.
+    /// The type name, as used in agent metadata.
     pub(crate) fn kind(self) -> &'static str {
         match self {
             Values::Any | Values::Mode => "string",
@@ -66,7 +63,7 @@ impl Values {
         self.choices().iter().copied().find(|word| word.eq_ignore_ascii_case(value))
     }
 
-    /// What the value has to be, if it is not.
+    /// Describes the expected value if `value` is invalid.
     fn objection(self, value: &str) -> Option<String> {
         let (is_valid, wanted) = match self {
             Values::Any => return None,
@@ -121,7 +118,7 @@ const NO_PLACES: &str = "set SYSTOLE_LOG to a filter, such as 'crm_daemon=debug'
 const FOR_DEVELOPERS: &str = "it is for developers of Pacemaker";
 const OWN_IPC: &str = "programs reach the daemon by its socket";
 
-/// All known variables. Their meanings: Pacemaker Explained, "Local Options"; sbd(8).
+/// All known variables. See Pacemaker Explained, "Local Options", and sbd(8).
 pub const VARIABLES: &[Variable] = &[
     variable(
         "PCMK_logfile",
@@ -240,10 +237,10 @@ pub const VARIABLES: &[Variable] = &[
 pub struct Environment(BTreeMap<String, String>);
 
 impl Environment {
-    /// The variables in [`FILES`]. `read` returns the text of a file, or `None` if it does not exist.
+    /// Loads the variables from [`FILES`]. `read` returns the text of a file, or `None` if it does not exist.
     ///
     /// # Errors
-    /// That of the first file that cannot be read. Without it, the node might run without its SBD.
+    /// The first read error. Ignoring it could make the node run without SBD.
     pub fn from_files<E>(
         read: impl Fn(&'static str) -> Result<Option<String>, E>,
     ) -> Result<Environment, E> {
@@ -254,7 +251,7 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Takes the lines of a file in. Lines that are not assignments are skipped, as by systemd.
+    /// Parses a file. Lines that are not assignments are skipped, as systemd does.
     pub fn read(&mut self, text: &str) {
         for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
             let Some((name, value)) = line.split_once('=') else { continue };
@@ -280,19 +277,18 @@ impl Environment {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Whether a variable is set to a word for "yes".
+    /// Whether a variable is set to a true value.
     pub fn is_on(&self, name: &str) -> bool {
         cib_model::is_true(self.get(name))
     }
 
-    /// The value of a variable with words to choose from, as the table spells it; `None` if it is not
-    /// set, or to something else.
+    /// The canonical spelling of an enumerated variable's value; `None` if it is unset or invalid.
     pub fn word(&self, name: &str) -> Option<&'static str> {
         VARIABLES.iter().find(|variable| variable.name == name)?.values.word(self.get(name)?)
     }
 
-    /// What is set and has no effect, each with the reason. Variables of other programs are not
-    /// mentioned.
+    /// Lists the variables that are set but have no effect, each with the reason. Variables of other programs
+    /// are omitted.
     pub fn without_effect(&self) -> Vec<String> {
         let mut found = Vec::new();
         for (name, value) in &self.0 {

@@ -1,8 +1,8 @@
-//! Everything that can be configured: cluster options, attributes of resources and operations,
-//! parameters of fence devices, `corosync.conf`, and the environment file of a node.
+//! Catalogue of all settings: cluster options, resource and operation attributes, fence device parameters,
+//! `corosync.conf`, and a node's environment file.
 //!
-//! The tables are with those who read the settings (`cib-model`, `membership-conf`,
-//! [`environment`]); [`all`] has them in one form, for `systole property describe`.
+//! Each table is defined next to the code that reads it (`cib-model`, `membership-conf`, [`environment`]);
+//! [`all`] converts them to one form for `systole property describe`.
 
 #![forbid(unsafe_code)]
 
@@ -12,29 +12,26 @@ use cib_model::OptionDef;
 use membership_conf::Key;
 use serde::Serialize;
 
-/// One thing that can be configured.
 #[derive(Clone, Debug, Serialize)]
 pub struct Setting {
-    /// What kind of setting it is, and with that where it stands.
+    /// The category, which determines where the setting is configured.
     pub area: &'static str,
-    /// Its name.
     pub name: String,
-    /// A name that it had in earlier releases and is still read under.
+    /// Legacy name that is still accepted.
     pub former: Option<&'static str>,
-    /// The type of its values.
+    /// Value type.
     #[serde(rename = "type")]
     pub kind: &'static str,
-    /// The values to choose from.
+    /// Allowed values.
     pub choices: Vec<&'static str>,
-    /// Its value if it is not set.
     pub default: Option<&'static str>,
-    /// The unit of values without one.
+    /// Default unit.
     pub unit: Option<&'static str>,
-    /// What it is for.
+    /// Description.
     pub about: &'static str,
-    /// Who reads it; `None` if it has no effect.
+    /// The component that reads the setting; `None` if it has no effect.
     pub read_by: Option<&'static str>,
-    /// Why it has no effect.
+    /// The reason if the setting has no effect.
     pub idle: Option<&'static str>,
 }
 
@@ -49,7 +46,6 @@ const CIB_AREAS: [(&str, &[OptionDef]); 7] = [
     ("attribute of the CIB", cib_model::CIB),
 ];
 
-/// All settings.
 pub fn all() -> Vec<Setting> {
     let cib = CIB_AREAS.iter().flat_map(|(area, table)| table.iter().map(|o| of_cib(area, o)));
     let conf = membership_conf::KEYS.iter().map(of_conf);

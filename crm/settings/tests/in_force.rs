@@ -1,6 +1,6 @@
-//! Nothing that is configured may be ignored in silence. So everything that can be configured is
-//! read by a part of the running cluster, or is in the table with the reason why it has no effect,
-//! from which the warnings come. This compares the table with the sources.
+//! No setting may be silently ignored. Each one is either read by the running cluster or listed in the table
+//! with the reason why it has no effect, which produces a warning. This test checks the table against the
+//! source code.
 
 #![allow(clippy::disallowed_methods, reason = "reads the sources")]
 
@@ -28,7 +28,7 @@ const PARTS: [&str; 15] = [
     "membership/witness",
 ];
 
-/// The tables themselves read nothing.
+/// Files that only define the tables.
 const TABLES: [&str; 2] = ["model/src/settings.rs", "keys/table.rs"];
 
 fn root() -> PathBuf {
@@ -48,7 +48,7 @@ fn read(path: &Path, into: &mut String) {
     }
     let text = fs::read_to_string(path).expect("sources are text");
     let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-    // The table of options stands beside functions that read some of them.
+    // The options table shares a file with functions that read some of the options.
     let (before, table) = code.split_once("pub const OPTIONS").unwrap_or((code, ""));
     let code = [before, table.split_once("\n];").map_or("", |(_, after)| after)].concat();
     into.extend(code.lines().filter(|line| !line.trim().starts_with("//")).flat_map(|l| [l, "\n"]));
@@ -67,10 +67,10 @@ fn every_setting_that_is_said_to_be_in_force_is_read() {
     let code = code(&PARTS);
     let is_read = |name: &str| {
         let key = name.rsplit('.').next().unwrap_or(name);
-        // The names of parameters for each action of a device are put together.
+        // Per-action parameter names of a device are built at runtime.
         let per_action = key.strip_prefix("pcmk_").and_then(|rest| rest.split_once('_'));
         let per_action = per_action.map(|(_, what)| format!("pcmk_{{action}}_{what}\""));
-        // So are those of a node's addresses.
+        // Node address keys are built at runtime too.
         let address = key.starts_with("ring") && code.contains("\"ring{link}_addr\"");
         address
             || code.contains(&format!("\"{key}\""))
