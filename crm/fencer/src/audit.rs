@@ -1,7 +1,7 @@
-//! Proves from the configuration that every node can be fenced, or says why that is not so.
+//! Static audit of the fencing configuration: checks that every node can be fenced.
 //!
-//! What only the devices themselves know, such as whether a password is right, is a matter of their
-//! verification.
+//! Properties that require contacting a device, such as a correct password, are checked by device
+//! verification instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,42 +14,38 @@ use serde::Serialize;
 use crate::device::{Configuration, Device};
 use crate::targets::SharedTarget;
 
-/// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// A node cannot be fenced, or not without harm.
+    /// A node cannot be fenced, or cannot be fenced safely.
     Error,
-    /// Fencing works only as long as something else does.
+    /// Fencing depends on something else that may fail.
     Warning,
 }
 
-/// Something that an operator should know about the fencing of the cluster.
+/// A problem found by the audit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How bad it is.
     pub severity: Severity,
-    /// What is wrong.
+    /// Summary of the problem.
     pub what: String,
-    /// How that follows from the configuration.
+    /// Explanation in terms of the configuration.
     pub why: String,
-    /// What to do about it.
+    /// Suggested fix.
     pub remedy: String,
 }
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Host {
-    /// Its name.
     pub name: String,
-    /// Its addresses, one for each link.
+    /// One address per link.
     pub addresses: Vec<String>,
 }
 
-/// What has to be known of a cluster besides its fence devices.
+/// Cluster properties that the audit needs besides the fence devices.
 #[derive(Clone, Debug, Default)]
 pub struct Site {
-    /// All nodes.
     pub nodes: Vec<Host>,
     /// The names of the remote nodes.
     pub remote_nodes: Vec<String>,
@@ -65,12 +61,12 @@ pub struct Site {
     pub priority_delay: Option<Duration>,
     /// Whether any resource has a `priority`.
     pub has_priorities: bool,
-    /// Addresses that resources of the cluster bring with them: the resource, and the address.
+    /// Addresses provided by cluster resources, as (resource, address).
     pub served: Vec<(String, String)>,
 }
 
-/// What is wrong with the fencing of a cluster, the worst first. `agents` has what the fence agents say
-/// about themselves, by name, as far as it is known.
+/// Audits the fencing configuration and returns the findings, most severe first. `agents` holds the available
+/// agent metadata by name.
 pub fn audit(
     config: &Configuration,
     agents: &BTreeMap<String, FenceAgent>,
@@ -111,7 +107,7 @@ impl<'a> Audit<'a> {
         self.found.push(Finding { severity, what, why, remedy: remedy.to_owned() });
     }
 
-    /// A device that is asked for its nodes is assumed to know the node.
+    /// Assumes that a device that must be queried for its targets covers the node.
     fn ways(&self, target: &str) -> Vec<Vec<&'a Device>> {
         self.config.ways(target, self.agents, |_| true)
     }
@@ -120,7 +116,7 @@ impl<'a> Audit<'a> {
         device.serves(member, target, self.agents.get(&device.agent))
     }
 
-    /// Each node has its own BMC or plug.
+    /// Checks that each node has its own BMC or plug.
     fn shared_targets(&mut self) {
         let members = self.site.nodes.iter().map(|node| &node.name);
         let nodes: Vec<String> = members.chain(&self.site.remote_nodes).cloned().collect();
@@ -130,7 +126,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// What is configured and not used.
+    /// Reports configuration that is never used.
     fn unused(&mut self) {
         for flaw in self.config.flaws() {
             let why = "what is written is not what happens when a node has to be fenced".to_owned();
@@ -157,7 +153,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Every node can be fenced by every other one.
+    /// Checks that every node can be fenced by every other node.
     fn survivors(&mut self) {
         for target in &self.site.nodes {
             let target = &target.name;
@@ -166,7 +162,7 @@ impl<'a> Audit<'a> {
             let alone = |member: &&String| {
                 ways.iter().any(|way| way.iter().all(|d| self.serves(d, member, target)))
             };
-            // Members help each other: each device of a way may be used by another one.
+            // Each device of a fencing method may be run by a different member.
             let together = ways.iter().any(|way| {
                 way.iter().all(|device| others().any(|member| self.serves(device, member, target)))
             });
@@ -204,7 +200,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// No device depends on what has to be fenced first.
+    /// Checks for circular dependencies: no device may depend on a node that must be fenced first.
     fn circles(&mut self) {
         for target in &self.site.nodes {
             for device in self.ways(&target.name).concat() {
@@ -256,7 +252,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// No fence is delayed for longer than it may take.
+    /// Checks that no fencing delay exceeds the timeout.
     fn delays(&mut self) {
         for target in &self.site.nodes {
             let ways = self.ways(&target.name);
@@ -283,7 +279,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Two nodes that lose each other must not both be fenced, nor fence each other in a loop.
+    /// Checks two-node clusters for fence races and fence loops.
     fn two_nodes(&mut self) {
         let [a, b] = &self.site.nodes[..] else { return };
         if !self.site.two_node {
@@ -324,7 +320,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Which single failures leave nodes unfenceable.
+    /// Reports single points of failure that leave nodes unfenceable.
     fn single_failures(&mut self) {
         let mut causes: BTreeMap<Cause, Vec<&str>> = BTreeMap::new();
         for target in &self.site.nodes {
@@ -382,14 +378,14 @@ impl<'a> Audit<'a> {
     }
 }
 
-/// Something that fails as a whole.
+/// A failure domain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     Network(String),
     Device(String),
 }
 
-/// What a device needs to work. The watchdogs of the nodes need nothing.
+/// The failure domains that a device depends on. Node watchdogs have none.
 fn needs(device: &Device) -> Vec<Cause> {
     if device.agent == WATCHDOG_AGENT {
         return Vec::new();
@@ -407,13 +403,13 @@ fn needs(device: &Device) -> Vec<Cause> {
     }
 }
 
-/// Where a device is reached.
+/// The device's network address.
 fn address(device: &Device) -> Option<&str> {
     let values = ["ip", "ipaddr"].into_iter().filter_map(|name| device.params.get(name));
     values.map(|value| value.trim()).find(|value| !value.is_empty())
 }
 
-/// The network of an address, if it has the usual size; `None` for a name.
+/// The subnet of an address, assuming the usual prefix length; `None` for a host name.
 fn network_of(address: &str) -> Option<String> {
     Some(match address.parse().ok()? {
         IpAddr::V4(ip) => {

@@ -1,4 +1,4 @@
-//! What the devices can do: their agents' metadata, and which device can fence which node.
+//! Device capabilities: agent metadata, and which device can fence which node.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use crate::device::{Device, HostCheck, listed_hosts};
 use crate::operation::QUERY_TIMEOUT_MS;
 use crate::{AgentFailure, Effect, Fencer, Message, OperationId, RunFor, STATUS_OFF};
 
-/// How long an agent may take to print its metadata. Operations only wait for the first seconds of that,
-/// but a host that has just started may need longer, and the next operation needs to know.
+/// Timeout of a metadata call. Operations wait only for the first few seconds, but a host that has just
+/// booted may need longer, and the next operation needs the result.
 const METADATA_TIMEOUT_MS: u64 = 30_000;
 
 /// A query whether a device can fence the target of an operation.
@@ -22,7 +22,7 @@ pub(crate) struct Query {
 }
 
 impl Fencer {
-    /// Has the agents say what they can do, unless they have done so.
+    /// Requests the metadata of all agents for which it is still missing.
     pub(crate) fn read_agents(&mut self) {
         let agents: BTreeSet<&String> = self.config.devices.values().map(|d| &d.agent).collect();
         let unknown = |agent: &&String| {
@@ -42,20 +42,20 @@ impl Fencer {
         }
     }
 
-    /// Whether an agent has yet to say what it can do.
+    /// Whether a metadata call is in flight.
     pub(crate) fn is_reading_agents(&self) -> bool {
         self.running.values().any(|purpose| matches!(purpose, RunFor::Metadata(_)))
     }
 
-    /// One that cannot be read is asked again after the next failed operation or change of the
-    /// devices.
+    /// Stores an agent's metadata. Unreadable metadata is requested again after the next failed operation or
+    /// device change.
     pub(crate) fn agent_read(&mut self, agent: String, text: &str) {
         if let Some(traits) = FenceAgent::from_metadata(text) {
             self.agents.insert(agent, traits);
         }
     }
 
-    /// Finds out whether a device can fence a node, for the owner of an operation.
+    /// Checks whether a device can fence a node, on behalf of an operation's owner.
     pub(crate) fn ask(&mut self, id: OperationId, device: String, target: String) {
         match self.config.devices.get(&device).cloned() {
             Some(found) => {

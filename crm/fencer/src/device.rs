@@ -14,28 +14,27 @@ use crate::agent::{SYSTEM_UUID, built_in_for_bmc};
 /// Maximum number of attempts of one action on one node.
 const TRIES_MAX: u32 = 100;
 
-/// Agents that switch nothing: they succeed once the node says that it writes a crash dump.
+/// Passive agents: they succeed once the node reports that it is writing a crash dump.
 const LISTENERS: [&str; 2] = ["fence_kdump", "fence_systole_kdump"];
 
-/// Whether a device with this agent can only hear that a node writes a crash dump.
+/// Whether this agent only listens for crash dump notifications.
 pub fn hears_dumps(agent: &str) -> bool {
     LISTENERS.contains(&agent)
 }
 
-/// What the agents say about themselves, by name. One that is not installed here, or whose metadata
-/// cannot be read, is missing.
+/// Agent metadata by name. Omits agents that are not installed here or whose metadata is unreadable.
 pub(crate) type Agents = BTreeMap<String, FenceAgent>;
 
 /// How to determine whether a device can fence a node (`pcmk_host_check`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostCheck {
-    /// Ask the device for a list.
+    /// Query the device with `list`.
     DynamicList,
-    /// Ask the device for the state of the node.
+    /// Query the device with `status`.
     Status,
-    /// By `pcmk_host_list` and `pcmk_host_map`.
+    /// Use `pcmk_host_list` and `pcmk_host_map`.
     StaticList,
-    /// It can fence every node.
+    /// Assume that the device can fence every node.
     None,
 }
 
@@ -44,22 +43,21 @@ pub enum HostCheck {
 pub struct Device {
     /// The resource's id.
     pub id: String,
-    /// The agent's name.
     pub agent: String,
     /// The resolved parameters.
     pub params: BTreeMap<String, String>,
-    /// Whether the configuration says that nodes have to be unfenced by it.
+    /// Whether the device is configured to unfence nodes.
     pub unfences: bool,
-    /// The nodes that may not use it.
+    /// Nodes that may not use the device.
     pub banned: BTreeSet<String>,
 }
 
-/// How long a device waits before it acts.
+/// A device's delay before fencing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delay {
     pub(crate) base: Duration,
     pub(crate) max: Duration,
-    /// The one in force, which is between the two.
+    /// The effective delay, between the two bounds.
     pub(crate) drawn: Duration,
 }
 
@@ -97,9 +95,9 @@ impl From<Fencing> for Configuration {
 }
 
 impl Configuration {
-    /// The levels for `target`, lowest first; `None` if the topology does not cover it. Levels that
-    /// name the node take precedence over all others, of which only the first target counts.
-    /// Elements with the same target and index are one level: all of their devices have to succeed.
+    /// The levels for `target`, lowest first; `None` if the topology does not cover it. Levels that name the
+    /// node take precedence over all others, of which only the first matching target applies. Elements with
+    /// the same target and index form one level, and all of their devices must succeed.
     pub fn levels_for(&self, target: &str) -> Option<Vec<Level>> {
         let meant = || self.levels.iter().filter(|level| self.meant(level, target));
         let is_name = |level: &Level| matches!(level.target, Target::Name(_));
@@ -118,8 +116,8 @@ impl Configuration {
         Some(levels.into_values().collect())
     }
 
-    /// The levels that can fence `target`, and why the others cannot. A device that does not cover
-    /// the node would cut the power of another one, and report success.
+    /// The levels that can fence `target`, and the reasons for skipping the others. A device that does not
+    /// cover the node would power off a different node and report success.
     pub(crate) fn usable_levels(
         &self,
         target: &str,
@@ -147,8 +145,7 @@ impl Configuration {
         ))
     }
 
-    /// What will not work as it is written: for the operator, who may learn of it too late
-    /// otherwise.
+    /// Lists configuration errors, so that the operator learns of them before fencing is needed.
     pub fn flaws(&self) -> Vec<String> {
         let levels = self.levels.iter().filter_map(|level| self.flaw_of(level));
         let devices = self.devices.values().filter_map(Device::flaw);
@@ -161,7 +158,7 @@ impl Configuration {
         levels.chain(devices).chain(watchdogs).collect()
     }
 
-    /// Why a level is not used.
+    /// Returns the reason if a level is unusable.
     pub(crate) fn flaw_of(&self, level: &Level) -> Option<String> {
         let missing = level.devices.iter().find(|id| !self.devices.contains_key(*id))?;
         let target = match &level.target {
@@ -192,14 +189,15 @@ impl Device {
         self.params.get(name).map(String::as_str)
     }
 
-    /// What the agent is asked for instead of `action`. Older configurations say with the agent's own
-    /// parameter `action` that nodes are to stay off; another word there might pass for a fence.
+    /// The action passed to the agent in place of `action`. Legacy configurations set the agent parameter
+    /// `action=off` to keep nodes off; other values are ignored because they could be mistaken for successful
+    /// fencing.
     fn renamed(&self, action: &str) -> Option<&str> {
         let stays_off = self.param("action").filter(|word| (action, *word) == ("reboot", "off"));
         self.param(&format!("pcmk_{action}_action")).or(stays_off)
     }
 
-    /// The pairs of `pcmk_host_map`: a node's name, and the device's own name for it.
+    /// The pairs of `pcmk_host_map`: node name and the device's name for that node.
     fn host_map(&self) -> Vec<(String, String)> {
         host_pairs(self.param("pcmk_host_map").unwrap_or_default())
     }
@@ -217,7 +215,7 @@ impl Device {
         hosts
     }
 
-    /// The configured way to determine which nodes the device can fence.
+    /// The explicitly configured host check.
     fn configured_check(&self) -> Option<HostCheck> {
         match self.param("pcmk_host_check") {
             Some("none") => Some(HostCheck::None),
@@ -231,8 +229,7 @@ impl Device {
         }
     }
 
-    /// How to determine which nodes the device can fence. By default that depends on what its
-    /// agent can do.
+    /// The effective host check. The default depends on the actions that the agent supports.
     pub fn host_check(&self, agent: Option<&FenceAgent>) -> HostCheck {
         let default = || match agent.is_none_or(|agent| agent.has("list")) {
             true => HostCheck::DynamicList,
@@ -241,13 +238,13 @@ impl Device {
         self.configured_check().unwrap_or_else(default)
     }
 
-    /// The same after the device has refused to list its nodes; `None` if it has to list them.
+    /// The fallback host check after `list` has failed; `None` if `list` is required.
     pub(crate) fn other_check(&self, agent: Option<&FenceAgent>) -> Option<HostCheck> {
         self.configured_check().is_none().then(|| HostCheck::without_list(agent))
     }
 
-    /// Whether the device can fence `target` according to the configuration alone; `None` if the
-    /// device has to be asked.
+    /// Whether the device can fence `target` according to the configuration alone; `None` if the device must
+    /// be queried.
     pub fn covers(&self, target: &str, agent: Option<&FenceAgent>) -> Option<bool> {
         match self.host_check(agent) {
             HostCheck::None => Some(true),
@@ -258,13 +255,13 @@ impl Device {
         }
     }
 
-    /// Whether the device's answer to `list` contains `target`.
+    /// Whether the device's `list` output contains `target`.
     pub(crate) fn listed_covers(&self, listed: &[String], target: &str) -> bool {
         let port = self.port(target);
         listed.iter().any(|h| *h == port || h.eq_ignore_ascii_case(target))
     }
 
-    /// What `pcmk_host_map` has for a node.
+    /// The node's entry in `pcmk_host_map`.
     pub(crate) fn mapped(&self, target: &str) -> Option<String> {
         let mut pairs = self.host_map().into_iter();
         pairs.find(|(node, _)| node.eq_ignore_ascii_case(target)).map(|(_, port)| port)
@@ -274,13 +271,13 @@ impl Device {
         self.mapped(target).unwrap_or_else(|| target.to_owned())
     }
 
-    /// Whether nodes have to be switched on by this device before they may run resources.
+    /// Whether this device must unfence nodes before they may run resources.
     pub(crate) fn must_unfence(&self, agent: Option<&FenceAgent>) -> bool {
         self.unfences || agent.is_some_and(|agent| agent.unfences)
     }
 
-    /// Whether only the target itself can run this action. Of an agent that is not known here, that
-    /// is assumed of the action that unfences.
+    /// Whether only the target itself can run this action. Without agent metadata, this is assumed for
+    /// unfencing.
     pub(crate) fn works_on_target_only(&self, action: &str, agent: Option<&FenceAgent>) -> bool {
         let unknown = self.unfences && action == "on";
         agent.map_or(unknown, |agent| agent.works_on_target_only(action))
@@ -291,14 +288,14 @@ impl Device {
         hears_dumps(&self.agent)
     }
 
-    /// The action to run for `action`: an agent that cannot reboot a node switches it off.
+    /// The action to run for `action`: `off` replaces `reboot` if the agent cannot reboot.
     pub(crate) fn possible<'a>(&self, action: &'a str, agent: Option<&FenceAgent>) -> &'a str {
         let lacks = agent.is_some_and(|agent| !agent.has("reboot"));
         let replaced = self.renamed("reboot").is_some();
         if action == "reboot" && lacks && !replaced { "off" } else { action }
     }
 
-    /// Why the device does not switch a node on again after it has switched it off for a reboot.
+    /// Returns the reason if the device does not power the node back on during a reboot.
     pub(crate) fn stays_off(&self, agent: Option<&FenceAgent>) -> Option<&'static str> {
         if self.renamed("reboot") == Some("off") {
             return Some("the device is configured to stay off");
@@ -307,8 +304,8 @@ impl Device {
         lacks.then_some("the agent doesn't support 'on'")
     }
 
-    /// Whether a reboot is carried out as `off`, with `on` after the fence has ended. That needs an agent whose
-    /// reboot is known to be just that: a built-in one for BMCs, with no other action configured.
+    /// Whether a reboot is executed as `off`, with `on` deferred until fencing has completed. This requires
+    /// an agent whose reboot is known to be equivalent: a built-in BMC agent with no action override.
     pub(crate) fn powers_on_later(&self, agent: Option<&FenceAgent>) -> bool {
         let is_built_in = built_in_for_bmc(&self.agent).is_some()
             && agent.is_some_and(|agent| agent.has(SYSTEM_UUID));
@@ -341,7 +338,7 @@ impl Device {
             let arguments = match (self.param("pcmk_host_argument"), agent) {
                 (Some("none"), _) => vec![],
                 (Some(argument), _) => vec![argument],
-                // They are two names of one option, of which the agent would take the last.
+                // `plug` and `port` are aliases, and the agent would use the last one.
                 (None, _) if self.param("plug").or(self.param("port")).is_some() => vec![],
                 (None, Some(agent)) => agent.host_argument.into_iter().collect(),
                 (None, None) => vec!["plug", "port"],
@@ -371,7 +368,7 @@ impl Device {
             .clamp(1, TRIES_MAX)
     }
 
-    /// How many actions may run over the device at a time (`pcmk_action_limit`).
+    /// Maximum number of concurrent actions on the device (`pcmk_action_limit`).
     pub(crate) fn action_limit(&self) -> usize {
         match self.param("pcmk_action_limit").and_then(|limit| limit.trim().parse::<i64>().ok()) {
             None | Some(0) => 1,
@@ -405,8 +402,8 @@ impl Device {
     }
 }
 
-/// The line in which a fence agent says why it has failed, which is its last one. Those of the package
-/// fence-agents add a hint that explains nothing.
+/// Extracts the error message, which is the last line of a fence agent's output. Skips the generic hint that
+/// stock agents append.
 pub fn complaint(output: &str) -> Option<&str> {
     let says = |line: &&str| !line.is_empty() && !line.ends_with("Please use '-h' for usage");
     output.lines().map(str::trim).rfind(says)
@@ -454,8 +451,7 @@ fn delay_base_ms(value: &str, target: &str) -> u64 {
     own.and_then(|(_, delay)| interval_ms(delay.trim())).unwrap_or(0)
 }
 
-/// Parses a list of host names as printed by fence agents (`plug,alias` per line) or written by
-/// people.
+/// Parses a list of host names as printed by fence agents (`plug,alias` per line) or entered by users.
 pub(crate) fn listed_hosts(text: &str) -> Vec<String> {
     let names = text.split([',', ';', ' ', '\t', '\n']).map(str::trim);
     names.filter(|n| !n.is_empty()).map(str::to_owned).collect()

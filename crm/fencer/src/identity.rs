@@ -1,18 +1,18 @@
-//! Whether a BMC belongs to the node that it is configured for.
+//! Checks that a BMC belongs to the node that it is configured for.
 //!
-//! Members announce the system UUID of their host. When a device is verified, the BMC is asked for its own. The
-//! built-in agents do that for stock agents as well, which cannot.
+//! Members announce the system UUID of their host, and device verification compares it with the UUID that the
+//! BMC reports. Stock agents cannot read the UUID, so the built-in agents do it for them.
 
 use crate::agent::built_in_for_bmc;
 use crate::device::Device;
 use crate::readiness::WRONG_HOST;
 use crate::{Effect, Fencer, Message};
 
-/// The permanent node attribute that replaces a node's own UUID. Any value that is not a UUID, such as `none`,
-/// switches the comparison off.
+/// The permanent node attribute that overrides a node's UUID. Any value that is not a UUID, such as `none`,
+/// disables the comparison.
 const ATTRIBUTE: &str = "fence-uuid";
 
-/// What boards without a UUID of their own report.
+/// Placeholder values reported by boards without a UUID.
 const PLACEHOLDERS: [u128; 3] = [0, u128::MAX, 0x0300_0200_0400_0500_0006_0007_0008_0009];
 
 /// The UUID of a host.
@@ -50,12 +50,13 @@ impl std::fmt::Display for Uuid {
 }
 
 impl Fencer {
-    /// Tells the fencer the system UUID of its host, before the first view.
+    /// Sets the local host's system UUID. Call before the first view.
     pub fn set_system_uuid(&mut self, text: &str) {
         self.uuids.extend(Uuid::parse(text).map(|uuid| (self.local.clone(), uuid)));
     }
 
-    /// In each view, because members of an earlier release may have kept the last message from being sent.
+    /// Repeated in each view, because the previous message may have been dropped while members of an older
+    /// release were present.
     pub(crate) fn announce_uuid(&mut self) {
         self.uuids.retain(|node, _| *node == self.local || self.members.contains(node));
         if let Some(uuid) = self.uuids.get(&self.local) {
@@ -67,8 +68,8 @@ impl Fencer {
         self.uuids.extend(Uuid::parse(text).map(|uuid| (member.to_owned(), uuid)));
     }
 
-    /// The UUID that the BMC of a node should report. One that several members have identifies none of them:
-    /// they are containers or clones.
+    /// The UUID that a node's BMC should report. A UUID shared by several members (containers or cloned
+    /// hosts) is ignored.
     fn expected_uuid(&self, node: &str) -> Option<Uuid> {
         if let Some(text) =
             self.config.node_attributes.get(&(node.to_owned(), ATTRIBUTE.to_owned()))
@@ -79,12 +80,12 @@ impl Fencer {
         (self.uuids.values().filter(|uuid| **uuid == own).count() == 1).then_some(own)
     }
 
-    /// The agent that can ask a device for the UUID of a node, if there is one to compare it with.
+    /// The agent that can read the node's UUID from a device, if there is an expected UUID to compare with.
     pub(crate) fn identifying_agent(&self, device: &Device, node: &str) -> Option<&'static str> {
         self.expected_uuid(node).and(built_in_for_bmc(&device.agent))
     }
 
-    /// Why the output of that agent means that the device is not the node's.
+    /// Returns the reason if the identifying agent's output shows that the device belongs to another host.
     pub(crate) fn mismatch(&self, node: &str, output: &str) -> Option<String> {
         let (expected, reported) = (self.expected_uuid(node)?, Uuid::parse(output)?);
         if reported.matches(expected) {

@@ -1,22 +1,20 @@
-//! The fencer: decides which device can fence which node and in which order to try them, and
-//! records the results.
+//! The fencer: decides which device can fence which node and in which order to try them, and records the
+//! results.
 //!
-//! Pure. One member owns a fencing operation and directs it; the agents may run on any member. All
-//! members have the same history, because its entries travel in the ring's total order.
+//! Pure. One member owns and coordinates a fencing operation; the agents may run on any member. All members
+//! have the same history, because its entries are delivered in the ring's total order.
 //!
 //! Invariants:
-//! - an operation succeeds only on an agent's exit code 0 for the action itself (or on a person's
-//!   confirmation), never on a time-out, a missing agent or a lost peer;
-//! - two requests for the same incarnation of a target that overlap share one operation, unless the
-//!   target rejoined from another view in between;
-//! - operations on one target are carried out one after the other, so that the *on* of one does not
-//!   bring up what the *off* of the next one hits while both are under way;
-//! - operations that use the same device do so in the order in which they were requested, as many
-//!   at a time as the device allows;
-//! - what has run an agent is never given up half way: only an operation that has done nothing yet,
-//!   and that nobody else has asked for, can be withdrawn;
+//! - an operation succeeds only if an agent exits with 0 for the action itself, or an operator confirms it;
+//!   never on a timeout, a missing agent or a lost peer;
+//! - overlapping requests for the same incarnation of a target share one operation, unless the target
+//!   rejoined from another view in between;
+//! - operations on one target are serialized, so that the *on* of one cannot race with the *off* of the next;
+//! - operations use a device in request order, up to the device's concurrency limit;
+//! - an operation that has run an agent is never cancelled; it can be withdrawn only before that, and only if
+//!   it has no other requester;
 //! - every request ends in exactly one [`Record`] that is not pending;
-//! - devices are verified only while no node is being fenced, and nothing but their state is read.
+//! - device verification is read-only and runs only while no node is being fenced.
 
 #![forbid(unsafe_code)]
 
@@ -58,7 +56,7 @@ use verify::Verifier;
 /// The exit status of a fence agent's `status` if the target is off.
 const STATUS_OFF: i32 = 2;
 
-/// The device that the history names for the confirmation of an operator, as Pacemaker does.
+/// The device name recorded for a manual confirmation, as in Pacemaker.
 const MANUAL: &str = "manual_ack";
 /// Maximum number of entries in the history.
 const HISTORY_MAX: usize = 500;
@@ -78,33 +76,33 @@ pub struct Fencer {
     runs: u64,
     /// Operations in progress, as known to all members.
     pending: BTreeMap<OperationId, Record>,
-    /// Those whose target has rejoined from another view since they began.
+    /// Pending operations whose target has since rejoined from another view.
     outdated: BTreeSet<OperationId>,
-    /// Those requested more than once.
+    /// Pending operations with more than one requester.
     shared: BTreeSet<OperationId>,
-    /// Counter for the ids of requests.
+    /// Position of each pending operation in request order.
     order: BTreeMap<OperationId, u64>,
     begun: u64,
-    /// Operations directed by this node.
+    /// Operations owned by this node.
     owned: BTreeMap<OperationId, Operation>,
     /// Agent runs on this node, and their purpose.
     running: BTreeMap<RunId, RunFor>,
     /// This node's unanswered requests, by operation.
     tickets: Vec<(u64, OperationId)>,
-    /// Nodes that devices are known to be able to fence because they were asked.
+    /// Cached `list` results: the nodes that each device can fence.
     listed: BTreeMap<String, Vec<String>>,
-    /// Devices that say that a missing node is off, as (node, device).
+    /// Devices that report a missing node as off, as (node, device).
     off: BTreeSet<(String, String)>,
     /// Nodes that have to be unfenced again; see [`lockout`].
     locked_out: BTreeSet<String>,
-    /// Reboots whose second half is outstanding; see [`power_on`].
+    /// Reboots whose power-on is outstanding; see [`power_on`].
     power_ons: BTreeMap<power_on::Supply, power_on::PowerOn>,
     /// The system UUIDs of the members; see [`identity`].
     uuids: BTreeMap<String, identity::Uuid>,
     history: VecDeque<Record>,
-    /// Whether other members may know of operations in progress that this one does not: not later
-    /// than in the view that has brought them together, nor once part of the history was deleted, as
-    /// what they call pending may have ended then.
+    /// Whether to accept pending operations from other members' histories. True only in the view in which the
+    /// members merged, and not after history entries were deleted, because an operation listed as pending may
+    /// have ended by then.
     accepts_pending: bool,
     verifier: Verifier,
     effects: VecDeque<Effect>,
@@ -112,7 +110,7 @@ pub struct Fencer {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum RunFor {
-    /// An attempt of an operation that this or another member directs; `what` is for the log.
+    /// An attempt of an operation owned by any member; `what` is for the log.
     Attempt { id: OperationId, attempt: u64, what: String },
     /// A query whether a device can fence a node.
     Query(Query),
@@ -120,7 +118,7 @@ enum RunFor {
     Metadata(String),
     /// A query whether a missing node is off.
     Power { target: String, device: String },
-    /// A check that a device, as it was then, can be used.
+    /// Verification of a device, with its configuration at the start of the run.
     Verification { key: verify::Key, device: Box<Device> },
 }
 
@@ -170,8 +168,7 @@ impl Fencer {
         }
     }
 
-    /// The same on a host on which something may still run that earlier daemons have started, the first of
-    /// which was `left_by`.
+    /// Sets the first of the earlier daemon incarnations whose resources may still be running on this host.
     pub fn with_left(self, left_by: Option<Incarnation>) -> Fencer {
         Fencer { left_by, ..self }
     }
@@ -253,13 +250,12 @@ impl Fencer {
         self.verify(now);
     }
 
-    /// To be called when the time of [`Fencer::poll_timeout`] has come.
+    /// Call when the deadline from [`Fencer::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
         self.verify(now);
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -280,7 +276,7 @@ impl Fencer {
         &self.config
     }
 
-    /// The devices that can fence a node, or may be able to; all devices if there is none.
+    /// The devices that can or may be able to fence `target`; all devices if `target` is `None`.
     pub fn devices_for(&self, target: Option<&str>) -> Vec<String> {
         let covers = |device: &&Device| {
             let agent = self.agents.get(&device.agent);
@@ -295,7 +291,7 @@ impl Fencer {
 
     fn new_id(&mut self, target: &str) -> OperationId {
         self.counter += 1;
-        // A node directs its own fencing only if nobody else can.
+        // A node owns its own fencing only if it is the only member.
         let owner = if target == self.local {
             self.members.iter().find(|m| *m != target).unwrap_or(&self.local)
         } else {
@@ -338,8 +334,8 @@ impl Fencer {
         }
     }
 
-    /// Ends operations that this node directs, that were requested because their target was missing,
-    /// and that are no longer needed, unless an agent was run for them or others wait for them too.
+    /// Withdraws the unneeded operations that this node owns and that were requested because their target was
+    /// missing, unless an agent has run for them or they have other requesters.
     fn withdraw_for_missing(&mut self, unneeded: impl Fn(&Record) -> bool) {
         for (id, operation) in &mut self.owned {
             let unneeded = self.pending.get(id).is_some_and(&unneeded);
@@ -349,7 +345,7 @@ impl Fencer {
         }
     }
 
-    /// Operations directed by lost nodes will not end by themselves.
+    /// Abandons operations whose owner is lost, because they would never end.
     fn abandon(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
         self.take_over_power_ons(now, &is_lost);
         let lost = |r: &&Record| r.id.owner != self.local && is_lost(&r.id.owner);
@@ -452,11 +448,11 @@ impl Fencer {
         }
     }
 
-    /// Merges operations that began before this node joined. Those against this node itself are
-    /// not history.
+    /// Merges operations that began before this node joined. Operations against this node itself are not
+    /// added to the history.
     fn learn(&mut self, records: Vec<Record>) {
-        // An earlier message may have called an operation pending whose end this node has missed. It would
-        // block all later ones on its target. What has become of the target since then is unknown.
+        // An earlier message may have listed an operation as pending whose end this node missed. It would
+        // block all later operations on its target. The target's state since then is unknown.
         for record in records.iter().filter(|r| r.state != State::Pending) {
             if self.pending.contains_key(&record.id) && !self.owned.contains_key(&record.id) {
                 self.outdated.insert(record.id.clone());
@@ -483,8 +479,8 @@ impl Fencer {
         self.history.drain(..excess);
     }
 
-    /// Whether what an operation was meant for goes on here: this daemon, or what the one that was fenced has
-    /// left running. A host that was only cut off from its disks must not get them back like that.
+    /// Whether the operation's target is still alive here: this daemon, or resources that the fenced daemon
+    /// left running. A host that was only fenced from its storage must not regain access in that state.
     fn is_outlived(&self, record: &Record) -> bool {
         let is_fence = record.state == State::Done && record.action != "on";
         let is_left = |(incarnation, left_by): (Incarnation, Incarnation)| {
@@ -521,7 +517,7 @@ impl Fencer {
         }
         let id = record.id.clone();
         self.add_pending(record);
-        // It was requested while its director was being lost.
+        // The owner was lost while the request was in flight.
         let members = self.members.clone();
         self.abandon(now, |owner| !members.contains(owner));
         if id.owner == self.local {
@@ -544,7 +540,7 @@ impl Fencer {
         client: String,
         at_s: u64,
     ) {
-        // It says nothing about whether the node may use its storage.
+        // A confirmation does not affect unfencing.
         let meant = self.pending.values().filter(|r| r.target == target && r.action != "on");
         let ids: Vec<_> = meant.map(|r| (r.id.clone(), r.incarnation)).collect();
         let done = |(id, incarnation)| Record {
@@ -560,7 +556,7 @@ impl Fencer {
             at_s,
         };
         if ids.is_empty() {
-            // A member has joined since: what was confirmed is that an earlier incarnation is down.
+            // If the target has rejoined since, the confirmation applies to an earlier incarnation.
             let (id, incarnation) = entry;
             self.end(done((id, incarnation.filter(|_| !self.members.contains(&target)))));
         }
@@ -608,7 +604,7 @@ impl Fencer {
         timeout_ms: u64,
     ) -> RunId {
         let agent = self.agents.get(&device.agent);
-        // The owner may not know the agent.
+        // The owner may lack the agent's metadata.
         let options = device.options(device.possible(action, agent), target, agent);
         let run = self.new_run(purpose);
         let (device, agent) = (device.id.clone(), device.agent.clone());
@@ -650,8 +646,8 @@ impl Fencer {
         }
     }
 
-    /// Advances every operation that this node directs, in the order of the requests. Once one has
-    /// released a device, all are advanced again: an earlier one may be waiting for the device.
+    /// Advances every operation that this node owns, in request order. Starts over when one releases a
+    /// device, because an earlier operation may be waiting for it.
     fn advance(&mut self, now: Instant) {
         self.suspend_power_ons();
         while self.advance_until_release(now) {}
@@ -660,11 +656,11 @@ impl Fencer {
         }
     }
 
-    /// Whether an operation has released a device; those after it have yet to be advanced.
+    /// Returns true as soon as an operation releases a device, without advancing the later ones.
     fn advance_until_release(&mut self, now: Instant) -> bool {
         let first = |id: &&OperationId| self.is_first(id);
         let mut ids: Vec<OperationId> = self.owned.keys().filter(first).cloned().collect();
-        // Power-ons are in no order, and fences get a device first.
+        // Power-ons have no request order and come last, so fencing gets a device first.
         ids.sort_by_key(|id| self.order.get(id).copied().unwrap_or(u64::MAX));
         ids.iter().any(|id| {
             let before = self.device_used_by(id);
@@ -751,7 +747,7 @@ impl Fencer {
 
     fn end(&mut self, record: Record) {
         let by_device = record.device.as_deref().is_some_and(|device| device != MANUAL);
-        // This node has joined since it began, and does not know who has come and gone meanwhile.
+        // This node joined after the operation began, so it missed any membership changes in between.
         let unknown = self.pending.remove(&record.id).is_none() && by_device;
         self.order.remove(&record.id);
         self.shared.remove(&record.id);
@@ -766,7 +762,7 @@ impl Fencer {
         self.effects.push_back(Effect::Log(record.summary()));
         let failed = matches!(record.state, State::Failed(_));
         if !failed && !outdated && record.action != "on" {
-            // Another one would switch on what was switched off, or restart the node twice.
+            // A second operation would power the node back on, or restart it twice.
             let same = |r: &Record| r.target == record.target && r.action != "on";
             let incarnation = record.incarnation;
             self.withdraw_for_missing(|r| {
@@ -778,7 +774,7 @@ impl Fencer {
         self.note_end(&record, record.device.is_some());
         self.effects.push_back(Effect::Ended { tickets, record, outdated });
         if failed {
-            // It may have failed because an agent was too slow to say what it can do.
+            // The operation may have failed because a metadata call was too slow.
             self.read_agents();
         }
     }

@@ -1,14 +1,15 @@
-//! Nodes that a fence may have locked out of their storage.
+//! Tracks nodes whose storage access may have been revoked by fencing.
 //!
-//! Once `off` of an unfencing device has been tried, the node has to be unfenced again, even if the fence as a whole
-//! failed or has not ended. The node itself does not know that: it returns with its `#node-unfenced` attribute. So
-//! every member remembers it, and reports it whenever the node returns, until an unfencing succeeds.
+//! Once `off` has been attempted on an unfencing device, the node must be unfenced again, even if the
+//! operation failed or is still pending. The node itself is unaware of this and rejoins with its
+//! `#node-unfenced` attribute set. Every member therefore records the lockout and reports it whenever the
+//! node rejoins, until unfencing succeeds.
 
 use crate::device::Device;
 use crate::{Effect, Fencer, Record, State};
 
 impl Fencer {
-    /// A member is told to use a device.
+    /// Records that a member was asked to run an action on a device.
     pub(crate) fn note_attempt(&mut self, device: &str, action: &str, target: &str) {
         let device = self.config.devices.get(device);
         if action != "on" && device.is_some_and(|device| self.is_unfencing(device)) {
@@ -16,7 +17,8 @@ impl Fencer {
         }
     }
 
-    /// An operation has ended. Only its owner knows which devices were tried, so any may have been if `was_tried`.
+    /// Records the end of an operation. Only the owner knows which devices were tried, so `was_tried` is
+    /// assumed to cover all of them.
     pub(crate) fn note_end(&mut self, record: &Record, was_tried: bool) {
         let target = &record.target;
         if record.action == "on" {
@@ -32,7 +34,7 @@ impl Fencer {
         }
     }
 
-    /// Reports those of these nodes that have to be unfenced again.
+    /// Reports which of these nodes must be unfenced again.
     pub(crate) fn report_lockouts(&mut self, nodes: &[String]) {
         let targets = nodes.iter().filter(|node| self.locked_out.contains(*node)).cloned();
         self.effects.extend(targets.map(|target| Effect::LockedOut { target }));
@@ -42,7 +44,7 @@ impl Fencer {
         device.must_unfence(self.agents.get(&device.agent))
     }
 
-    /// Whether an unfencing device is among those that fence the node.
+    /// Whether any device that fences the node is an unfencing device.
     fn can_lock_out(&self, target: &str) -> bool {
         let levels = self.config.usable_levels(target, &self.agents).map(|(usable, _)| usable);
         let is_used = |device: &Device| match &levels {

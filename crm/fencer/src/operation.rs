@@ -11,16 +11,16 @@ use crate::device::{Agents, Configuration, Delay, Device, HostCheck};
 use crate::steps::{Split, Steps, Task};
 use crate::{AgentFailure, Cause, State};
 
-/// The least that is added to an agent's timeout before a silent executor is given up.
+/// Minimum grace period beyond an agent's timeout before an unresponsive executor is abandoned.
 const GRACE_MIN: Duration = Duration::from_secs(3);
 /// Timeout of a query which nodes a device can fence, unless the device sets one.
 pub(crate) const QUERY_TIMEOUT_MS: u64 = 60_000;
-/// How long an operation waits for the agents to say what they can do.
+/// Maximum time an operation waits for agent metadata.
 const AGENTS_WAIT: Duration = Duration::from_secs(6);
-/// How long a device that can fence the target waits for others that have yet to answer: one with a
-/// higher priority may be among them.
+/// Once a capable device is known, the time to wait for outstanding queries, which may find a device with a
+/// higher priority.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
-/// The least time that is worth another attempt.
+/// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
 /// The requested action.
@@ -28,26 +28,26 @@ pub(crate) struct Order {
     pub(crate) target: String,
     pub(crate) action: String,
     pub(crate) timeout_ms: u64,
-    /// Added to the delay of the first device; `None` to do without any delay.
+    /// Added to the delay of the first device; `None` disables all delays.
     pub(crate) delay_ms: Option<u64>,
-    /// The target was missing: it is spared if it returns, or is down, before anything is done.
+    /// The target was missing. It is not fenced if it rejoins, or is already down, before any agent runs.
     pub(crate) if_missing: bool,
 }
 
-/// What is known when an operation begins.
+/// The fencer's state when an operation begins.
 pub(crate) struct Known<'a> {
     pub(crate) config: &'a Configuration,
     pub(crate) agents: &'a Agents,
-    /// Nodes listed by devices that were asked earlier.
+    /// Cached `list` results.
     pub(crate) listed: &'a BTreeMap<String, Vec<String>>,
-    /// Whether the devices of the target say that it is off.
+    /// Whether the target's devices report it as off.
     pub(crate) is_off: bool,
 }
 
 /// The owner's next step.
 pub(crate) enum Step {
     Wait,
-    /// Have a device asked whether it can fence the target.
+    /// Ask a member to check whether a device can fence the target.
     Ask {
         device: String,
         executor: String,
@@ -67,7 +67,7 @@ pub(crate) enum Step {
     },
 }
 
-/// A run of an agent that was requested from a member and has not been answered.
+/// An in-flight agent run on a member.
 #[derive(Clone, Debug)]
 struct AgentRun {
     attempt: u64,
@@ -75,25 +75,25 @@ struct AgentRun {
     deadline: Instant,
 }
 
-/// The attempts that one member has made of the current task.
+/// One member's attempts at the current task.
 #[derive(Clone, Debug)]
 struct Spent {
     executor: String,
-    /// How long they may take together.
+    /// Deadline for all of these attempts.
     until: Instant,
     attempts: u32,
 }
 
-/// Whether a device can fence the target.
+/// A query whether a device can fence the target.
 #[derive(Clone, Debug)]
 struct Question {
     device: String,
-    /// The members that may still ask it.
+    /// Members that may still run the query.
     executors: VecDeque<String>,
     timeout: Duration,
-    /// Who is asking it, and until when.
+    /// The member running the query, and its deadline.
     asking: Option<(String, Instant)>,
-    /// Whether a member has asked it.
+    /// Whether any member has run the query.
     asked: bool,
 }
 
@@ -103,15 +103,15 @@ pub(crate) struct Operation {
     members: BTreeSet<String>,
     config: Configuration,
     agents: Agents,
-    /// Whether the target was off when its turn came.
+    /// Whether the target was off when the operation started.
     is_off: bool,
-    /// When it no longer waits for the agents to say what they can do.
+    /// Deadline for agent metadata.
     agents_until: Option<Instant>,
     prepared: bool,
     questions: Vec<Question>,
     /// Devices that can fence the target and have yet to be planned.
     capable: BTreeSet<String>,
-    /// When the capable devices no longer wait for the answers of others.
+    /// Deadline for outstanding queries once a capable device is known.
     answers_until: Option<Instant>,
     planned: bool,
     levels: VecDeque<Steps>,
@@ -120,15 +120,15 @@ pub(crate) struct Operation {
     executors: VecDeque<String>,
     fresh_task: bool,
     not_before: Instant,
-    /// The current task has to wait until another operation has finished with its device.
+    /// The current task is waiting for another operation to release its device.
     held: bool,
     attempts: u64,
     run: Option<AgentRun>,
-    /// The attempts of whoever made the last one of the current task.
+    /// Attempts of the member that last tried the current task.
     spent: Option<Spent>,
     errors: Vec<String>,
     cause: Option<Cause>,
-    /// Lines for the log.
+    /// Pending log messages.
     said: Vec<String>,
     last: (Option<String>, Option<String>),
     outcome: Option<State>,
@@ -171,7 +171,7 @@ impl Operation {
         }
     }
 
-    /// The same, planned as one run of this device.
+    /// Creates an operation that consists of one run of this device.
     pub(crate) fn by_device(
         mut self,
         device: &str,
@@ -189,7 +189,7 @@ impl Operation {
         self
     }
 
-    /// The devices that have yet to switch the target on again, once it has succeeded.
+    /// Devices that must power the target back on after the operation has succeeded.
     pub(crate) fn left_off(&self) -> &[String] {
         self.levels.front().map_or(&[], |level| &level.left_off)
     }
@@ -198,18 +198,18 @@ impl Operation {
         self.order.timeout_ms
     }
 
-    /// Whether it still has to be told what is known.
+    /// Whether the operation has yet to be prepared.
     pub(crate) fn is_new(&self) -> bool {
         !self.prepared && self.outcome.is_none()
     }
 
-    /// It is this operation's turn, but not all agents have said what they can do: whether it waits.
+    /// Whether the operation, otherwise ready to start, keeps waiting for missing agent metadata.
     pub(crate) fn waits_for_agents(&mut self, now: Instant) -> bool {
         *self.agents_until.get_or_insert(now + AGENTS_WAIT) > now
     }
 
-    /// It is this operation's turn: finds out which devices can fence the target. A device in a
-    /// level is not asked: only its own configuration can exclude the target.
+    /// Starts the operation by determining which devices can fence the target. A device in a topology level
+    /// is not queried: only its own configuration can exclude the target.
     pub(crate) fn prepare(&mut self, known: &Known<'_>, rng: &mut Rng) {
         self.prepared = true;
         (self.config, self.agents) = (known.config.clone(), known.agents.clone());
@@ -256,12 +256,11 @@ impl Operation {
         self.levels.front().and_then(|level| level.tasks.front())
     }
 
-    /// The device that it is using.
     pub(crate) fn device_in_use(&self) -> Option<&str> {
         self.task_in_turn().filter(|_| self.run.is_some()).map(|task| task.device.as_str())
     }
 
-    /// What it has to say in the log since the last call.
+    /// Drains the pending log messages.
     pub(crate) fn said(&mut self) -> Vec<String> {
         std::mem::take(&mut self.said)
     }
@@ -278,7 +277,7 @@ impl Operation {
         }
     }
 
-    /// Takes the answer whether a device can fence the target.
+    /// Handles the result of a device query.
     pub(crate) fn answered(&mut self, executor: &str, device: &str, covers: Result<bool, String>) {
         let asked = |q: &Question| {
             q.device == device && q.asking.as_ref().is_some_and(|(who, _)| who == executor)
@@ -304,12 +303,12 @@ impl Operation {
         }
     }
 
-    /// Whether it was requested because its target was missing.
+    /// Whether the operation was requested because its target was missing.
     pub(crate) fn is_for_missing(&self) -> bool {
         self.order.if_missing
     }
 
-    /// No longer needed: it ends, unless an agent was run for it.
+    /// Cancels the operation, unless an agent has already run for it.
     pub(crate) fn withdraw(&mut self) {
         if self.attempts == 0 && self.outcome.is_none() {
             let text = "withdrawn before anything was done: it is not needed any more";
@@ -317,12 +316,12 @@ impl Operation {
         }
     }
 
-    /// Whether it ends without anything having been done.
+    /// Whether the operation was cancelled before any agent ran.
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.attempts == 0 && self.outcome.is_some()
     }
 
-    /// An attempt has ended.
+    /// Handles the result of an attempt.
     pub(crate) fn ran(&mut self, now: Instant, attempt: u64, failure: Option<AgentFailure>) {
         let Some(run) = self.run.take_if(|f| f.attempt == attempt) else { return };
         let Some(task) = self.task_in_turn().cloned() else { return };
@@ -341,7 +340,7 @@ impl Operation {
             return self.task_done();
         };
         if self.order.if_missing && self.members.contains(&self.order.target) {
-            // Another attempt would restart a node that has nothing to answer for.
+            // The target has rejoined; another attempt would restart it needlessly.
             self.outcome = Some(State::Failed("it has returned".to_owned()));
             return;
         }
@@ -366,8 +365,8 @@ impl Operation {
         self.config.devices[device].hears_dumps()
     }
 
-    /// Why the target cannot be writing a crash dump. Anyone in the network can send such a message in
-    /// its name, so it is believed only of a node that the cluster has lost.
+    /// Returns the reason if the target cannot be writing a crash dump. Dump notifications can be spoofed by
+    /// any host on the network, so they are trusted only for a lost node.
     fn writes_no_dump(&self) -> Option<&'static str> {
         if self.members.contains(&self.order.target) {
             return Some("it is a member of the cluster");
@@ -375,7 +374,7 @@ impl Operation {
         self.is_off.then_some("it is off")
     }
 
-    /// A device has heard that the target writes a crash dump, but it has returned in the meantime.
+    /// Returns a failure if a device received a crash dump notification but the target has since rejoined.
     fn contradicts(&self, task: &Task) -> Option<AgentFailure> {
         let returned = self.members.contains(&self.order.target);
         let is_wrong = self.hears_dumps(&task.device) && returned;
@@ -398,7 +397,7 @@ impl Operation {
             }
         }
         if level.tasks.is_empty() {
-            // The resources of the target are started elsewhere because of this.
+            // On this result, the target's resources are started elsewhere.
             assert!(self.attempts > 0, "a fence is confirmed although no agent was run for it");
             self.outcome = Some(State::Done);
             self.level_ended();
@@ -426,7 +425,7 @@ impl Operation {
         }
     }
 
-    /// A member that was running an attempt may be lost.
+    /// Handles a membership change, which may have removed a member that was running an attempt.
     pub(crate) fn members_changed(&mut self, now: Instant, members: &BTreeSet<String>) {
         self.members = members.clone();
         self.executors.retain(|e| members.contains(e));
@@ -436,16 +435,15 @@ impl Operation {
         self.give_up(now, |executor| !members.contains(executor), "was lost");
     }
 
-    /// These members may have been restarted, and then know nothing of what they were asked to do. But
-    /// they may just have been in another view, where their agents go on: only what does no harm twice
-    /// is given up.
+    /// Handles members that may have restarted and lost their requests. They may instead have been in another
+    /// view with their agents still running, so only idempotent requests are abandoned.
     pub(crate) fn members_restarted(&mut self, now: Instant, names: &[String]) {
         if self.order.action == "on" {
             self.give_up(now, |executor| names.contains(executor), "was restarted");
         }
     }
 
-    /// No longer waits for the answers of members that will not give one.
+    /// Stops waiting for members that will not reply.
     fn give_up(&mut self, now: Instant, is_silent: impl Fn(&String) -> bool, why: &str) {
         for question in &mut self.questions {
             question.asking.take_if(|(executor, _)| is_silent(executor));
@@ -456,7 +454,7 @@ impl Operation {
         }
     }
 
-    /// `busy` tells whether other operations use a device as much as it allows.
+    /// `busy` returns whether other operations have reached a device's concurrency limit.
     pub(crate) fn next(&mut self, now: Instant, busy: impl Fn(&Device) -> bool) -> Step {
         self.held = false;
         loop {
@@ -480,7 +478,7 @@ impl Operation {
             }
             let Some(task) = self.task_in_turn().cloned() else {
                 if !self.questions.is_empty() || !self.capable.is_empty() {
-                    // All that was ready has failed: now it depends on the devices left out so far.
+                    // All planned devices have failed. Plan again with the remaining ones.
                     self.planned = false;
                     continue;
                 }
@@ -507,14 +505,14 @@ impl Operation {
         }
     }
 
-    /// Whether a device can be used without waiting for the answers of others. A node is unfenced by
-    /// all devices that have to do it, so they all have to be known.
+    /// Whether a device can be used without waiting for the other queries. Unfencing uses all devices that
+    /// require it, so it needs all results.
     fn is_ready(&self) -> bool {
         self.order.action != "on" && !self.capable.is_empty()
     }
 
-    /// The next question, or a wait for answers; `None` once there are enough. If a device is ready,
-    /// each of the others is asked by one member only, and has little time.
+    /// Returns the next query or a wait for results; `None` once enough are known. If a device is ready, each
+    /// remaining device is queried by one member only, with a short timeout.
     fn ask(&mut self, now: Instant) -> Option<Step> {
         let ready = self.is_ready();
         let mut at = 0;
@@ -584,8 +582,8 @@ impl Operation {
         }
     }
 
-    /// Has the next executor try the task. Several attempts of one node share the time; `None` if
-    /// too little is left.
+    /// Starts an attempt on the next executor. Attempts on one node share a timeout; `None` if too little
+    /// time remains.
     fn attempt(&mut self, now: Instant, task: Task) -> Option<Step> {
         let executor = self.executors.pop_front()?;
         // Only the first executor has waited for the delay.
@@ -643,9 +641,9 @@ impl Operation {
         self.errors.join("; ")
     }
 
-    /// The owner tries first, as often as the device allows, then each other member once. No node
-    /// powers itself off: the agent would die with it before it could power it on again. Members
-    /// that may not use the device because of their location score never do.
+    /// Returns the executors in order: the owner, with the device's retries, then each other member once. A
+    /// node never powers itself off, because the agent would die before powering it back on. Members banned
+    /// from the device by their location score are excluded.
     fn executors_for(
         &self,
         device: &Device,
@@ -671,13 +669,13 @@ impl Operation {
         let itself = self.members.get(target).filter(|t| harmless && !device.banned.contains(*t));
         out.extend(itself.cloned());
         if device.hears_dumps() {
-            // The target tells all members: what one does not hear, the others do not hear either.
+            // The target notifies all members, so one listener is enough.
             out.truncate(1);
         }
         out
     }
 
-    /// Why there is no executor for an action.
+    /// Explains why an action has no executor.
     fn nobody(&self, device: &Device, action: &str) -> String {
         let (id, target) = (&device.id, &self.order.target);
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
@@ -701,8 +699,8 @@ impl Operation {
         device.must_unfence(self.agents.get(&device.agent))
     }
 
-    /// The levels if the topology covers the target, else each capable device on its own. A node is
-    /// unfenced by all devices that have to do it, and by no other.
+    /// Plans the topology levels if they cover the target, otherwise each capable device on its own.
+    /// Unfencing uses exactly the devices that require it.
     fn plan(&mut self, now: Instant) {
         self.planned = true;
         let capable = std::mem::take(&mut self.capable);
@@ -748,7 +746,7 @@ impl Operation {
         }
     }
 
-    /// The runs of a level. What unfences switches a node on only once the node is back.
+    /// The runs of a level. An unfencing device runs `on` only after the node has rejoined.
     fn steps(&mut self, devices: &[String]) -> Steps {
         let is_later = |id: &&String| {
             let device = &self.config.devices[*id];
@@ -780,7 +778,7 @@ impl Operation {
         Steps { tasks, split: Some(split), left_off }
     }
 
-    /// How long all agents together may take, with a fifth for what is between them.
+    /// Total timeout of all agent runs, plus 20% for overhead.
     fn total(&self) -> Duration {
         let longest = |task: &Task| {
             let device = &self.config.devices[&task.device];

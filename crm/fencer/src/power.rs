@@ -1,19 +1,18 @@
-//! Whether a missing node is off, according to its fence devices.
+//! Queries fence devices for the power state of a missing node.
 
 use crate::device::Device;
 use crate::{Effect, Fencer, RunFor};
 
 /// Timeout of a query whether a node is off, unless the device sets one.
 const STATUS_TIMEOUT_MS: u64 = 5000;
-/// Agents whose `status` says what the node was told to do, not what it has done.
+/// Agents whose `status` reports the last command sent to the node rather than its actual state.
 const TELL_ORDERS: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
 impl Fencer {
-    /// Asks the devices that would fence the node, unless they have yet to answer. A device whose
-    /// hosts are not known is not asked: it may call a node off that it does not know. Nor is one
-    /// that cuts off storage: the node may run although it has no access. Nor one that only knows what it
-    /// has told the node. A fence does not wait for
-    /// the answer, so this does not count for `pcmk_action_limit`.
+    /// Queries the devices that would fence the node, unless a query is already in flight. Skips devices with
+    /// an unknown host list (they may report an unknown node as off), storage fencing devices (the node may
+    /// run without access), and devices that only report their last command. Fencing does not wait for these
+    /// queries, so they do not count towards `pcmk_action_limit`.
     pub(crate) fn check_power(&mut self, target: &str, limit_ms: u64) {
         self.off.retain(|(node, _)| node != target);
         let levels = self.config.usable_levels(target, &self.agents).map(|(usable, _)| usable);
@@ -44,8 +43,8 @@ impl Fencer {
         }
     }
 
-    /// Whether what the devices have said means that a node is off. A node with several power
-    /// supplies has a level with a device for each.
+    /// Whether the device results show that a node is off. A node with several power supplies has a level
+    /// with one device per supply.
     pub(crate) fn is_off(&self, target: &str) -> bool {
         let says_so = |device: &String| self.off.contains(&(target.to_owned(), device.clone()));
         match self.config.usable_levels(target, &self.agents) {

@@ -1,12 +1,12 @@
-//! The second half of a reboot by a built-in power agent.
+//! Deferred power-on after a reboot by a built-in power agent.
 //!
-//! The fence ends as soon as "off" is confirmed, so that recovery does not wait for the BMC to power the host on.
-//! The fence's owner does that afterwards, as an operation that has no entry in the history unless it fails: a
-//! successful `on` there would mean that the node is unfenced.
+//! Fencing completes as soon as "off" is confirmed, so that recovery does not wait for the BMC to power the
+//! host on. The owner does that afterwards, in an operation that is recorded in the history only if it fails:
+//! a successful `on` entry would mean that the node is unfenced.
 //!
 //! Invariants:
-//! - a power-on is suspended while another fence of the node is pending, and dropped if that succeeds, so a node
-//!   that is fenced with `off` stays off;
+//! - a power-on is suspended while other fencing of the node is pending, and dropped if that succeeds, so a
+//!   node that is fenced with `off` stays off;
 //! - if the owner is lost first, another member takes over.
 
 use std::time::Duration;
@@ -17,34 +17,34 @@ use crate::operation::{Operation, Order};
 use crate::record::POWER_ON_CLIENT;
 use crate::{Cause, Effect, Fencer, MANUAL, Message, OperationId, Record, RunFor, State};
 
-/// How long the other members are ready to take over if they do not hear that it is done. An owner that has run a
-/// stock agent, or is of an earlier release, says nothing.
+/// How long other members stay ready to take over without a completion message. An owner that ran a stock
+/// agent or runs an older release sends none.
 const WATCH_TIME: Duration = Duration::from_secs(120);
 /// The timeout of the agent after a takeover, unless the device sets one.
 const TAKEOVER_TIMEOUT_MS: u64 = 60_000;
 
-/// A node, and a device that has switched it off.
+/// A node and the device that powered it off.
 pub(crate) type Supply = (String, String);
 
-/// A device that has yet to switch a node on again.
+/// An outstanding power-on.
 pub(crate) struct PowerOn {
-    /// The fence that has switched it off.
+    /// The operation that powered the node off.
     fence: OperationId,
     timeout_ms: u64,
     stage: Stage,
 }
 
 enum Stage {
-    /// It is up to another member.
+    /// Another member is responsible.
     Watching { director: String, until: Instant },
-    /// It is up to this member.
+    /// This member is responsible.
     Due,
-    /// This operation carries it out.
+    /// In flight as this operation.
     Running(OperationId),
 }
 
 impl Fencer {
-    /// A fence that this member has directed has succeeded, and left these devices off.
+    /// Schedules power-ons for the devices that a successful local operation left off.
     pub(crate) fn power_on_later(&mut self, fence: &OperationId, operation: &Operation) {
         for device in operation.left_off() {
             let supply = (operation.target().to_owned(), device.clone());
@@ -53,7 +53,7 @@ impl Fencer {
         }
     }
 
-    /// The owner of an operation says that it has ended.
+    /// Starts watching for the power-on after the owner reports the end of an operation.
     pub(crate) fn watch_power_on(&mut self, now: Instant, record: &Record) {
         let Record { id, target, device: Some(last), .. } = record else { return };
         if record.is_failed_power_on() {
@@ -75,7 +75,7 @@ impl Fencer {
         }
     }
 
-    /// Nobody has to take over any more.
+    /// Records a completed power-on, which needs no takeover.
     pub(crate) fn powered_on(&mut self, target: &str, device: &str) {
         self.stop_watching(|supply| (supply.0.as_str(), supply.1.as_str()) == (target, device));
     }
@@ -85,7 +85,7 @@ impl Fencer {
             .retain(|supply, it| !(matches!(it.stage, Stage::Watching { .. }) && is_meant(supply)));
     }
 
-    /// The first remaining member replaces a director that is lost.
+    /// The first remaining member takes over from a lost owner.
     pub(crate) fn take_over_power_ons(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
         self.power_ons
             .retain(|_, it| !matches!(it.stage, Stage::Watching { until, .. } if until <= now));
@@ -102,7 +102,7 @@ impl Fencer {
         }
     }
 
-    /// A later fence decides whether the node is to be on.
+    /// Later fencing of the node supersedes its outstanding power-ons.
     pub(crate) fn supersede_power_ons(&mut self, record: &Record) {
         let by_device = record.device.as_deref().is_some_and(|device| device != MANUAL);
         if record.state == State::Done && record.action != "on" && by_device {
@@ -147,7 +147,7 @@ impl Fencer {
         }
     }
 
-    /// Returns whether it has begun an operation.
+    /// Returns whether an operation was started.
     pub(crate) fn begin_power_ons(&mut self, now: Instant) -> bool {
         let due = self.power_ons_at(|stage| matches!(stage, Stage::Due), false);
         for supply in &due {
@@ -167,7 +167,7 @@ impl Fencer {
         !due.is_empty()
     }
 
-    /// An operation has ended that is not in the history.
+    /// Handles the end of a power-on operation, which is not in the history.
     pub(crate) fn power_on_ended(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! Whether nodes can be fenced, according to what the members have found out about the devices.
+//! Fence readiness of nodes, derived from the members' device checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,21 +9,21 @@ use serde::{Deserialize, Serialize};
 use crate::device::{Agents, Configuration, Device};
 use crate::targets::SharedTarget;
 
-/// Part of each reason that means that a device works, but on another host. Members exchange reasons as text.
+/// Marker in every reason which means that a device works but controls another host. Members exchange reasons
+/// as text.
 pub(crate) const WRONG_HOST: &str = "it would fence another host";
 
-/// What a member has found out about a device.
+/// The result of one member's device check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// The device.
     pub device: String,
-    /// The node whose state was read; `None` if the device was asked about itself.
+    /// The node whose state was read; `None` for a check of the device itself.
     pub target: Option<String>,
-    /// Members that the device can fence, if it had to be asked.
+    /// Members that the device can fence, if it had to be queried for them.
     pub lists: Vec<String>,
-    /// Why it cannot be used.
+    /// The error, if the device is unusable.
     pub problem: Option<String>,
-    /// When, by the member's clock, in seconds since the epoch.
+    /// Time of the check by the member's clock, in seconds since the epoch.
     pub at_s: u64,
 }
 
@@ -34,42 +34,38 @@ pub(crate) type Checks = BTreeMap<String, Vec<Check>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Ready {
-    /// Its devices have yet to be verified.
+    /// The node's devices have not been verified yet.
     Unknown,
-    /// Nothing is wrong.
+    /// No problems were found.
     Yes,
-    /// It can, but not by every device from every member.
+    /// The node can be fenced, but not by every device from every member.
     Reduced,
-    /// There is no way that works.
+    /// No fencing method works.
     No,
 }
 
-/// Something that does not work.
+/// A problem that affects fence readiness.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// The device; `None` if there is none.
+    /// `None` if the problem does not concern a particular device.
     pub device: Option<String>,
-    /// The members that cannot use it.
+    /// The members that cannot use the device.
     pub members: Vec<String>,
-    /// The reason.
     pub reason: String,
 }
 
-/// Whether a node can be fenced, and why not.
+/// The fence readiness of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readiness {
-    /// The node.
     pub node: String,
-    /// The result.
     pub state: Ready,
-    /// What does not work.
     pub problems: Vec<Problem>,
-    /// When one of its devices was last found to work, in seconds since the epoch.
+    /// Time of the last successful check of one of the node's devices, in seconds since the epoch.
     pub verified_s: Option<u64>,
 }
 
 impl Readiness {
-    /// Adds what a member has found out about a device.
+    /// Adds a problem that a member found with a device.
     fn note(&mut self, device: Option<&String>, member: Option<&String>, reason: &str) {
         let members = member.into_iter().cloned().collect();
         let reason = reason.to_owned();
@@ -77,7 +73,7 @@ impl Readiness {
     }
 }
 
-/// Adds a problem, or its members to one that is known.
+/// Adds a problem, merging its members into an existing entry if there is one.
 fn add(problems: &mut Vec<Problem>, new: Problem) {
     let same = |known: &&mut Problem| known.device == new.device && known.reason == new.reason;
     match problems.iter_mut().find(same) {
@@ -100,19 +96,16 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What is to be said of nodes whose readiness has the same cause, such as a device for all of them.
+/// A report for nodes whose readiness has the same cause, such as a shared device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The nodes.
     pub nodes: Vec<String>,
-    /// Whether they can be fenced.
     pub state: Ready,
-    /// What does not work.
     pub problems: Vec<Problem>,
 }
 
 impl Verdict {
-    /// The verdicts on these nodes.
+    /// Groups the nodes into verdicts.
     pub fn all(readiness: &[Readiness]) -> Vec<Verdict> {
         let mut all: Vec<Verdict> = Vec::new();
         for Readiness { node, state, problems, .. } in readiness {
@@ -125,14 +118,14 @@ impl Verdict {
                 continue;
             };
             verdict.nodes.push(node.clone());
-            // The members differ, as none of them fences itself.
+            // The member lists differ, because no node fences itself.
             problems.iter().for_each(|problem| add(&mut verdict.problems, problem.clone()));
         }
         all
     }
 }
 
-/// The devices that do not work, and the reasons that concern none.
+/// The failing devices, and the reasons that do not concern a device.
 fn subjects(problems: &[Problem]) -> BTreeSet<(Option<&str>, Option<&str>)> {
     let subjects = problems.iter().map(|problem| {
         let device = problem.device.as_deref();
@@ -177,7 +170,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Whether something works.
+/// Health of a device or fencing method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Works {
     No,
@@ -185,7 +178,7 @@ enum Works {
     Yes,
 }
 
-/// What readiness follows from.
+/// The inputs from which readiness is derived.
 pub(crate) struct Evidence<'a> {
     pub(crate) config: &'a Configuration,
     pub(crate) agents: &'a Agents,
@@ -199,7 +192,7 @@ impl Evidence<'_> {
         self.checks.values().flatten().filter(move |check| check.device == device)
     }
 
-    /// Whether a device that had to be asked can fence a node.
+    /// Whether a device's query result includes the node.
     fn lists(&self, device: &Device, node: &str) -> bool {
         self.checks_of(&device.id).any(|check| check.lists.iter().any(|listed| listed == node))
     }
@@ -215,10 +208,10 @@ impl Evidence<'_> {
         };
         let (mut best, mut is_misdirected) = (Works::No, false);
         for way in &ways {
-            // Every device counts, so that all problems are found.
+            // Evaluate every device, so that all problems are found.
             let works = way.iter().map(|device| self.works(device, node, &mut out));
             let works = works.fold(Works::Yes, Works::min);
-            // A device for another host reports success, so later ways are never tried.
+            // A device that controls the wrong host reports success, so later methods are never tried.
             is_misdirected |=
                 best == Works::No && way.iter().any(|device| self.is_wrong(device, &out));
             best = best.max(works);
@@ -238,7 +231,7 @@ impl Evidence<'_> {
         out
     }
 
-    /// The node with which this one shares the target of a device.
+    /// The other node for which this device has the same target.
     fn shared_by(&self, device: &Device, node: &str) -> Option<&SharedTarget> {
         self.shared.iter().find(|shared| {
             let mut uses = shared.nodes.iter().zip(&shared.devices);
@@ -246,7 +239,7 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whether a device may switch another host, according to the problems found so far.
+    /// Whether a device may control the wrong host, according to the problems found so far.
     fn is_wrong(&self, device: &Device, found: &Readiness) -> bool {
         let says_so = |problem: &Problem| {
             problem.device.as_ref() == Some(&device.id) && problem.reason.contains(WRONG_HOST)
@@ -254,7 +247,7 @@ impl Evidence<'_> {
         self.shared_by(device, &found.node).is_some() || found.problems.iter().any(says_so)
     }
 
-    /// There is no way to fence a node, or none is known yet.
+    /// Handles a node for which no fencing method exists or is known yet.
     fn without_way(&self, node: &str, out: &mut Readiness) -> Works {
         let has_levels = self.config.levels_for(node).is_some();
         let may_list = |device: &&Device| {
@@ -276,7 +269,7 @@ impl Evidence<'_> {
         Works::No
     }
 
-    /// What a member knows of a device with regard to a node.
+    /// A member's latest relevant check of a device for a node.
     fn latest(&self, member: &str, device: &Device, node: &str) -> Option<&Check> {
         let latest = |target: Option<&str>| {
             let checks = self.checks.get(member).into_iter().flatten();
@@ -284,7 +277,7 @@ impl Evidence<'_> {
             checks.find(|check| check.target.as_deref() == target)
         };
         match (latest(Some(node)), latest(None)) {
-            // That the device works in general does not mean that it knows the node.
+            // A successful check of the device itself does not show that it can fence this node.
             (Some(of_node), Some(in_general))
                 if in_general.problem.is_none() || in_general.at_s < of_node.at_s =>
             {

@@ -1,11 +1,11 @@
-//! What the devices of a fencing level do, one after the other.
+//! The sequence of agent runs for a fencing level.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::device::Delay;
 
-/// An agent run to be made.
+/// A planned agent run.
 #[derive(Clone, Debug)]
 pub(crate) struct Task {
     pub(crate) device: String,
@@ -15,7 +15,7 @@ pub(crate) struct Task {
     pub(crate) timeout_ms: u64,
     /// The delay of the device.
     pub(crate) delay: Delay,
-    /// What the request adds to it.
+    /// Additional delay from the request.
     pub(crate) requested: Duration,
     /// Powering on after a confirmed off: if it fails, the node still counts as fenced.
     pub(crate) optional: bool,
@@ -26,7 +26,7 @@ impl Task {
         Duration::from_millis(self.timeout_ms)
     }
 
-    /// How long it may take with any delay that the device could have drawn.
+    /// Maximum duration, including the longest possible random delay.
     pub(crate) fn longest(&self) -> Duration {
         self.timeout() + self.delay.max + self.requested
     }
@@ -37,19 +37,19 @@ impl Task {
 pub(crate) struct Steps {
     pub(crate) tasks: VecDeque<Task>,
     pub(crate) split: Option<Split>,
-    /// The devices that switch the node on again after the operation has ended.
+    /// Devices that power the node back on after the operation has ended.
     pub(crate) left_off: Vec<String>,
 }
 
-/// A reboot by several devices, which power the node together: all have to be off before any is
-/// switched on again.
+/// A reboot by several devices that power the node redundantly: all must be off before any is switched back
+/// on.
 #[derive(Clone, Debug)]
 pub(crate) struct Split {
-    /// How many have yet to switch off.
+    /// Number of outstanding `off` runs.
     pub(crate) offs: usize,
-    /// Whether the first one has begun.
+    /// Whether the first `off` has started.
     pub(crate) begun: bool,
-    /// The devices that do not switch on again, and why.
+    /// Devices that do not power back on, each with the reason.
     pub(crate) stay_off: Vec<(String, &'static str)>,
 }
 

@@ -1,7 +1,8 @@
-//! Finds nodes whose fence devices switch the same host. A fence of one of them would switch off the other one and
-//! be confirmed, so resources would run twice.
+//! Detects nodes whose fence devices control the same host. Fencing one of them would power off the other and
+//! report success, so resources would run twice.
 //!
-//! Host names are not resolved. The system UUIDs (`identity`) reveal what the parameters do not.
+//! Host names are not resolved. The system UUID check (`identity`) catches the cases that the parameters do
+//! not show.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -57,26 +58,25 @@ const LOGIN: [&str; 12] = [
     "ssl_secure",
     "username",
 ];
-/// What the CIB has in place of a value that is kept in a file.
+/// The CIB's placeholder for a secret value.
 const HIDDEN: &str = "lrm://";
 
-/// Two nodes that are fenced by switching the same host.
+/// Two nodes whose fence devices control the same host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedTarget {
-    /// The nodes.
     pub nodes: [String; 2],
-    /// The device of each, which may be the same.
+    /// The device of each node; may be the same device.
     pub devices: [String; 2],
-    /// What they share, such as "BMC 10.0.1.2".
+    /// The shared target, such as "BMC 10.0.1.2".
     pub target: String,
 }
 
 impl SharedTarget {
-    /// What to do about it.
+    /// Suggested fix.
     pub const REMEDY: &str = "give each node its own BMC address or plug (ip, plug, systems_uri, pcmk_host_list, \
                               pcmk_host_map)";
 
-    /// Which devices are wrong, and what would follow.
+    /// Describes the misconfigured devices and the consequence.
     pub fn consequence(&self) -> String {
         let [first, second] = &self.devices;
         let devices = if first == second { first.clone() } else { format!("{first} or {second}") };
@@ -91,10 +91,10 @@ impl fmt::Display for SharedTarget {
     }
 }
 
-/// A device as the network or its API knows it.
+/// A device's identity on the network or in its API.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Endpoint<'a> {
-    /// `None` for a BMC, which is the same with any protocol.
+    /// `None` for a BMC, whose identity does not depend on the protocol.
     agent: Option<&'a str>,
     address: Option<String>,
     /// Further parameters that may select the host.
@@ -110,7 +110,7 @@ struct Use<'a> {
 }
 
 impl Configuration {
-    /// The pairs of nodes with the same target. `nodes` are those known to exist.
+    /// Returns the pairs of nodes with the same target. `nodes` lists the known nodes.
     pub fn shared_targets(&self, nodes: &[String]) -> Vec<SharedTarget> {
         let levels: Vec<_> = nodes.iter().map(|node| (node, self.levels_for(node))).collect();
         let mut uses: BTreeMap<Endpoint<'_>, Vec<Use<'_>>> = BTreeMap::new();
@@ -137,7 +137,7 @@ impl Configuration {
         let mut seen = BTreeSet::new();
         for (endpoint, uses) in &uses {
             for (at, second) in uses.iter().enumerate() {
-                // One pair for each node keeps the report short if many share a target.
+                // One pair per node keeps the report short if many nodes share a target.
                 let Some(first) = uses[..at].iter().find(|first| collide(first, second, nodes))
                 else {
                     continue;
@@ -159,7 +159,7 @@ fn is_bmc(device: &Device) -> bool {
     built_in_for_bmc(&device.agent).is_some() || OTHER_BMCS.contains(&device.agent.as_str())
 }
 
-/// Whether two uses of an endpoint switch the same host for different nodes.
+/// Whether two uses of an endpoint control the same host for different nodes.
 fn collide(first: &Use<'_>, second: &Use<'_>, nodes: &[String]) -> bool {
     if first.plug.is_some() && second.plug.is_some() && first.plug != second.plug {
         return false;
@@ -176,7 +176,8 @@ fn collide(first: &Use<'_>, second: &Use<'_>, nodes: &[String]) -> bool {
     !is_alias && (nodes.is_empty() || !is_listed_together)
 }
 
-/// What a device switches to fence a node; `None` if the configuration does not tell.
+/// The endpoint and plugs that a device controls to fence a node; `None` if the configuration does not
+/// determine them.
 fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Option<String>>)> {
     let param = |names: &[&str]| {
         names
@@ -240,7 +241,7 @@ fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Optio
     ))
 }
 
-/// One spelling of an address or host name.
+/// Normalizes an address or host name.
 fn canonical(address: &str) -> String {
     let address = address.trim_matches(['[', ']']).trim_end_matches('.');
     address

@@ -33,12 +33,12 @@ fn device(id: &str, params: &str) -> String {
     )
 }
 
-/// A device with another agent than `fence_x`.
+/// A device with an agent other than `fence_x`.
 fn device_of(agent: &str, id: &str, params: &str) -> String {
     device(id, params).replace("fence_x", agent)
 }
 
-/// Answers what an executor runs with these options.
+/// A mock agent, called with the executor and the options.
 type Agent<'a> = &'a mut dyn FnMut(&str, &str) -> Result<String, String>;
 
 /// A cluster of fencers whose messages are delivered immediately; agents are answered by a closure.
@@ -49,7 +49,7 @@ struct Bench {
     log: Vec<String>,
     said: Vec<String>,
     ended: Vec<(Vec<u64>, Record)>,
-    /// Who has reported which node.
+    /// Lockout reports: reporting member and locked-out node.
     locked_out: Vec<(String, String)>,
 }
 
@@ -120,14 +120,14 @@ impl Bench {
         self.run_with(until, &mut agent);
     }
 
-    /// Is compiled once, and not for each agent.
+    /// Not generic, so that it is compiled only once.
     fn run_with(&mut self, until: u64, agent: Agent<'_>) {
         for _ in 0..10_000 {
             let mut effects = Vec::new();
             for (ix, fencer) in self.fencers.iter_mut().enumerate() {
                 effects.extend(std::iter::from_fn(|| fencer.poll_effect()).map(|e| (ix, e)));
             }
-            // Messages are faster than agents.
+            // Deliver messages before agent results.
             effects.sort_by_key(|(_, e)| matches!(e, Effect::Run { .. }));
             let busy = !effects.is_empty();
             for (ix, effect) in effects {
@@ -343,7 +343,7 @@ fn a_delay_is_waited_for() {
     assert_eq!(bench.now, 5000);
 }
 
-/// So that a node with more important resources is more likely to win when two fence each other.
+/// The delay lets the node with more important resources win a fence race.
 #[test]
 fn a_requested_delay_is_added_once_to_that_of_the_first_device() {
     let devices: String =

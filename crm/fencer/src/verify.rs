@@ -1,11 +1,10 @@
-//! Verifies all the time that the fence devices can be used, from every member that may have to.
+//! Periodically verifies that every member can use the fence devices that it may need.
 //!
-//! Each member reads the state of each other member from its devices, one after the other and spread
-//! over [`Input::VerifyEvery`](crate::Input::VerifyEvery). From a device for several members, it reads
-//! that of one of them in each round; if that fails, it asks the device about itself, as none of its
-//! nodes can be fenced if it is dead. In the total order, members claim a device
-//! before they use it: some PDUs accept one login at a time. Nothing is verified while a node is being
-//! fenced, and one failure proves nothing.
+//! Each member reads the state of every other member from that member's devices, sequentially and spread over
+//! [`Input::VerifyEvery`](crate::Input::VerifyEvery). For a shared device, it checks one target per round; if
+//! that fails, it checks the device itself, because a dead device affects all of its targets. Members claim a
+//! device in the total order before using it, because some PDUs accept only one login at a time. Verification
+//! pauses while a node is being fenced, and a single failure is not reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,36 +17,35 @@ use crate::device::{Configuration, Device, HostCheck, listed_hosts};
 use crate::readiness::{Check, Checks, Evidence, Readiness, Ready, WRONG_HOST};
 use crate::{AgentFailure, Effect, Fencer, Message, RunFor, RunId, STATUS_OFF};
 
-/// How long a device may take to answer, unless it has its own timeout.
+/// Timeout of a check, unless the device sets its own.
 const TIMEOUT_MS: u64 = 20_000;
-/// How much longer its agent may take to end. One that hangs in the kernel cannot even be killed.
+/// Grace period for the agent to exit after the timeout. An agent that hangs in the kernel cannot be killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
-/// How often a device has to fail in a row.
+/// Number of consecutive failures before a device counts as failed.
 const FAILURES: u32 = 2;
-/// After what time it is tried again. A member that has just lost its power is out of the membership
-/// by then, and its device rightly says that it is off.
+/// Retry delay. By then, a member that has just lost power has left the membership, so its "off" state is no
+/// longer an error.
 const AGAIN: Duration = Duration::from_secs(10);
-/// How often to look at the latest whether a device that has failed works again.
+/// Maximum interval between checks of a failed device.
 const REPAIR: Duration = Duration::from_secs(60);
-/// How long to wait for one's own claim.
+/// Timeout for the delivery of this member's claim.
 const CLAIM_WAIT: Duration = Duration::from_secs(60);
-/// How soon members look at a device that has failed, or works again, for another one, at most.
+/// Maximum delay before rechecking a device that another member found to have failed or recovered.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
-/// How much longer than it was in use a device is left alone at most, whoever wants it next: in a large
-/// cluster it would have no time for anything else.
+/// Maximum cooldown of a device after a check, as a multiple of the check's duration. Applies to all members,
+/// because a large cluster would otherwise saturate the device.
 const REST: u32 = 10;
-/// The longest such pause.
+/// Upper bound of the cooldown.
 const REST_MAX: Duration = Duration::from_secs(10);
-/// How long members may disagree before that is reported. Each tries a dead device twice, one after
-/// the other.
+/// How long members may disagree before the result is reported. Each member in turn tries a dead device
+/// twice.
 const SETTLE: Duration = Duration::from_secs(120);
-/// The most checks that are known of each member.
+/// Maximum number of stored checks per member.
 const CHECKS_MAX: usize = 4096;
-/// The most characters of a reason that members tell each other.
+/// Maximum length of a broadcast reason, in characters.
 const REASON_MAX: usize = 300;
 
-/// What is verified: a device, and the node whose state is read from it. Without a node, the device is
-/// asked about itself.
+/// A check: a device and the node whose state is read from it. Without a node, the device itself is checked.
 pub(crate) type Key = (String, Option<String>);
 
 #[derive(Debug)]
@@ -61,14 +59,14 @@ struct Task {
 enum Stage {
     #[default]
     Idle,
-    /// Waits for its own claim until that time.
+    /// Waiting for this member's claim to be delivered, with a deadline.
     Claiming(Key, Instant),
-    /// Waits for an agent until that time.
+    /// Waiting for an agent, with a deadline.
     Running {
         run: RunId,
         until: Instant,
         interrupted: bool,
-        /// The device has told the node's state, and is asked for its UUID.
+        /// The node's state has been read, and this run reads the UUID.
         identifies: bool,
     },
 }
@@ -76,18 +74,18 @@ enum Stage {
 /// The state of the verification.
 #[derive(Debug, Default)]
 pub(crate) struct Verifier {
-    /// How often everything is verified; `None` for never.
+    /// Verification interval; `None` if disabled.
     every: Option<Duration>,
     tasks: BTreeMap<Key, Task>,
     stage: Stage,
-    /// Devices in use: by whom, and since when.
+    /// Claimed devices, with the holder and the time of the claim.
     claims: BTreeMap<String, (String, Instant)>,
-    /// Devices that are left alone for a moment.
+    /// End of each device's cooldown.
     rests: BTreeMap<String, Instant>,
     checks: Checks,
-    /// What was last reported of each node.
+    /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
-    /// Since when there is something to report.
+    /// Time of the oldest unreported change.
     unreported: Option<Instant>,
 }
 
@@ -96,7 +94,7 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 }
 
 impl Fencer {
-    /// Whether each member can be fenced by the others; nothing if that is not verified.
+    /// Whether each member can be fenced by the others; empty if verification is disabled.
     pub fn readiness(&self) -> Vec<Readiness> {
         if self.verifier.every.is_none() || self.config.devices.is_empty() || self.members.len() < 2
         {
@@ -118,14 +116,14 @@ impl Fencer {
             self.verifier.every = every;
             self.verifier.tasks.clear();
             if every.is_none() {
-                // It would be outdated when the verification is switched on again.
+                // The results would be stale when verification is enabled again.
                 self.verifier.checks.clear();
             }
             self.plan_checks(now);
         }
     }
 
-    /// The devices have changed since `before`: what was found out about those is outdated.
+    /// Discards the results for devices that have changed since `before`.
     pub(crate) fn devices_changed(&mut self, now: Instant, before: &Configuration) {
         let config = &self.config;
         let same = |id: &String| before.devices.get(id) == config.devices.get(id);
@@ -136,7 +134,7 @@ impl Fencer {
         self.plan_checks(now);
     }
 
-    /// These members may have been restarted, and do not know what was found out.
+    /// Sends the check results to members that may have restarted and lost them.
     pub(crate) fn tell_checks(&mut self, newcomers: &[String]) {
         self.verifier.claims.retain(|_, (member, _)| !newcomers.contains(member));
         if newcomers.is_empty() {
@@ -149,8 +147,8 @@ impl Fencer {
         }
     }
 
-    /// Of the nodes that devices have named, only those are known that were members then. The new view,
-    /// which follows, has them asked again soon.
+    /// Discards `list` results that lack a new member, because they only record nodes that were members at
+    /// the time. The view that follows schedules new queries.
     fn forget_lists(&mut self, newcomers: &[String]) {
         let (config, agents) = (&self.config, &self.agents);
         let is_asked = |id: &String| {
@@ -169,7 +167,7 @@ impl Fencer {
         self.verifier.tasks.retain(|(id, target), _| target.is_some() || !is_asked(id));
     }
 
-    /// The membership, the devices or what is known of their agents has changed.
+    /// Reschedules checks after a change of the membership, the devices or agent metadata.
     pub(crate) fn plan_checks(&mut self, now: Instant) {
         let members = &self.members;
         self.verifier.claims.retain(|_, (member, _)| members.contains(member));
@@ -187,7 +185,7 @@ impl Fencer {
         self.verifier.tasks.retain(|key, task| is_wanted(key) || is_in_doubt(key, task));
         let soon = self.verifier.every.unwrap_or_default() / 10;
         for key in &wanted {
-            // The members begin with different nodes, so that each node has its turn in each round.
+            // Members start with different nodes, so that every node is checked in each round.
             let turn = |key: &Key| (key.1.as_ref() < Some(&self.local), key.clone());
             let earlier = |other: &&Key| other.0 == key.0 && turn(other) < turn(key);
             let rounds = count(wanted.iter().filter(earlier));
@@ -198,14 +196,14 @@ impl Fencer {
         }
     }
 
-    /// What this member has to verify.
+    /// The checks that this member must run.
     fn wanted(&self) -> BTreeSet<Key> {
         let mut wanted = BTreeSet::new();
         if self.verifier.every.is_none() {
             return wanted;
         }
         for target in self.members.iter().filter(|member| **member != self.local) {
-            // Whether a device that has to be asked can fence the node is part of the answer.
+            // For a device that must be queried, the check also determines whether it covers the node.
             for device in self.config.ways(target, &self.agents, |_| true).concat() {
                 let agent = self.agents.get(&device.agent);
                 if device.agent == WATCHDOG_AGENT || !device.serves(&self.local, target, agent) {
@@ -221,20 +219,20 @@ impl Fencer {
         wanted
     }
 
-    /// The next check, and when it is due. Those of devices that others use come later.
+    /// The next check and its due time. Checks of devices that other members are using are deferred.
     fn next_check(&self) -> Option<(Instant, &Key)> {
         let Verifier { stage, claims, rests, tasks, .. } = &self.verifier;
         if !matches!(stage, Stage::Idle) || !self.pending.is_empty() || self.is_reading_agents() {
             return None;
         }
-        // Without a current run, one that has not ended hangs. A second one would hang as well.
+        // With no current run, an unfinished run is hung. A second one would hang too.
         let hangs = |id: &String| {
             let device = self.config.devices.get(id);
             let runs = self.running.values();
             runs.filter_map(RunFor::verified_device).any(|hanging| Some(hanging) == device)
         };
         let is_free = |device: &String| !claims.contains_key(device) && !hangs(device);
-        // While a device is asked about itself, nobody needs to ask it about its nodes.
+        // Per-node checks are redundant while the device itself is being checked.
         let is_useful = |(device, target): &Key| {
             target.is_none() || !tasks.contains_key(&(device.clone(), None))
         };
@@ -250,7 +248,7 @@ impl Fencer {
         }
     }
 
-    /// Claims the device of the next check, if it is time.
+    /// Claims the device of the next check if that check is due.
     pub(crate) fn verify(&mut self, now: Instant) {
         match self.verifier.stage {
             Stage::Claiming(_, until) if until <= now => self.verifier.stage = Stage::Idle,
@@ -263,7 +261,7 @@ impl Fencer {
         self.verifier.stage = Stage::Claiming(key, now + CLAIM_WAIT);
     }
 
-    /// A member claims a device. The first one gets it.
+    /// Handles a member's claim of a device. The first claim wins.
     pub(crate) fn claimed(&mut self, now: Instant, member: &str, device: String) {
         let claim = self.verifier.claims.entry(device.clone());
         let has_it = claim.or_insert_with(|| (member.to_owned(), now)).0 == member;
@@ -284,7 +282,7 @@ impl Fencer {
             {
                 self.ask_for_state(now, key, device);
             }
-            // It is no longer needed, or a node is being fenced.
+            // The check is no longer needed, or a node is being fenced.
             (stage, _) => {
                 if matches!(stage, Stage::Running { .. }) {
                     self.verifier.stage = stage;
@@ -316,7 +314,7 @@ impl Fencer {
         self.verifier.stage = Stage::Running { run, until, interrupted: false, identifies };
     }
 
-    /// A node is to be fenced, and its device may accept one login at a time.
+    /// Aborts the current check before fencing, because the device may accept only one login at a time.
     pub(crate) fn interrupt_verification(&mut self) {
         if let Stage::Running { run, interrupted, .. } = &mut self.verifier.stage
             && !std::mem::replace(interrupted, true)
@@ -325,20 +323,20 @@ impl Fencer {
         }
     }
 
-    /// An agent hangs. It still counts as running, and what it says later no longer matters.
+    /// Abandons a hung agent. It still counts as running, and its result is ignored.
     fn give_up(&mut self, now: Instant, run: RunId) {
         let Some(RunFor::Verification { key, device }) = self.running.get(&run).cloned() else {
             return;
         };
         if let Some(task) = self.verifier.tasks.get_mut(&key) {
-            // There is no second try.
+            // Do not retry.
             task.failures = FAILURES;
         }
         let reason = "its agent hangs and cannot be ended".to_owned();
         self.conclude(now, key, &device, Err(reason.into()));
     }
 
-    /// The agent of a device has ended.
+    /// Handles the end of a verification run.
     pub(crate) fn verified(
         &mut self,
         now: Instant,
@@ -352,7 +350,7 @@ impl Fencer {
                 let node = key.1.as_deref().filter(|_| result.is_ok() && !identifies);
                 let next = node.and_then(|node| self.identifying_agent(device, node));
                 if interrupted && (result.is_err() || next.is_some()) {
-                    // That says nothing about the device.
+                    // This result gives no information about the device.
                     self.verifier.stage = Stage::Idle;
                     self.effects.push_back(Effect::Broadcast(Message::Verified(Vec::new())));
                 } else if let Some(agent) = next {
@@ -366,8 +364,8 @@ impl Fencer {
         }
     }
 
-    /// The result of a check whose device was asked for its UUID. If it does not tell, what it said last stands:
-    /// the built-in agent may be unable to use a BMC that the configured one can.
+    /// The result of a check that read the device's UUID. If the UUID is unavailable, the previous result is
+    /// kept: the built-in agent may be unable to use a BMC that the configured agent can.
     fn identified(
         &self,
         key: &Key,
@@ -385,7 +383,7 @@ impl Fencer {
         problem.map_or_else(|| Ok(String::new()), |problem| Err(problem.into()))
     }
 
-    /// A device has answered, or not.
+    /// Records the result of a check.
     fn conclude(
         &mut self,
         now: Instant,
@@ -401,7 +399,7 @@ impl Fencer {
         let is_current = self.config.devices.get(&device.id) == Some(device);
         let (at_s, every) = (self.wall_s(now), self.verifier.every.unwrap_or_default());
         let pause = self.rng.between(every * 9 / 10, every);
-        // A device for many nodes would have no time for anything else.
+        // Stretch the interval, so that a device with many targets is not saturated.
         let turns = count(self.verifier.tasks.keys().filter(|(id, _)| *id == device.id));
         let task = self.verifier.tasks.get_mut(&key).filter(|_| is_current);
         let mut found = Vec::new();
@@ -431,8 +429,8 @@ impl Fencer {
         self.effects.push_back(Effect::Broadcast(Message::Verified(found)));
     }
 
-    /// The members that a device can fence, if it has to be asked. While it does not answer, that is
-    /// what it said last.
+    /// The members that a device can fence, if it must be queried. While it does not respond, its last list
+    /// is used.
     fn listed_by(
         &self,
         key: &Key,
@@ -459,7 +457,7 @@ impl Fencer {
         }
     }
 
-    /// Why a device cannot be used, if its answer means that.
+    /// Returns the reason if the result shows that the device is unusable.
     fn problem_of(
         &self,
         (_, target): &Key,
@@ -469,7 +467,7 @@ impl Fencer {
         let failure = result.err()?;
         let target = target.as_ref().filter(|_| failure.code == Some(STATUS_OFF));
         match target {
-            // Nodes without access to their storage are off in this sense.
+            // For an unfencing device, "off" only means that the node has no storage access.
             Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
             Some(node) if self.members.contains(node) => Some(format!(
                 "it says that node {node} is off, which is up: {WRONG_HOST}. Correct \
@@ -480,12 +478,12 @@ impl Fencer {
         }
     }
 
-    /// A member has finished with its device, and says what it knows now.
+    /// Handles a member's check results and releases its claim.
     pub(crate) fn learn_checks(&mut self, now: Instant, member: &str, found: Vec<Check>) {
         let Verifier { claims, rests, .. } = &mut self.verifier;
         for (device, (_, since)) in claims.extract_if(.., |_, (owner, _)| owner == member) {
             let longest = (now.since(since) * REST).min(REST_MAX);
-            // Otherwise the same member might always be the first one to want it again.
+            // Jitter keeps the same member from always winning the next claim.
             rests.insert(device, now + self.rng.between(longest / 2, longest));
         }
         if found.is_empty() || self.verifier.every.is_none() {
@@ -505,8 +503,8 @@ impl Fencer {
         known.retain(|old| !found.iter().any(|new| same(old, new)));
         known.extend(found);
         known.truncate(CHECKS_MAX);
-        // The others look at what has just failed, or works again, unless they have found that out
-        // themselves: a BMC may lock its users out after a few wrong passwords.
+        // Recheck a device that has just failed or recovered, unless this member already has that result: a
+        // BMC may lock an account after a few wrong passwords.
         for (key, has_failed) in changed.into_iter().filter(|_| member != self.local) {
             let soon = now + self.rng.between(Duration::ZERO, SECOND_LOOK);
             let tasks = &mut self.verifier.tasks;
@@ -521,8 +519,8 @@ impl Fencer {
         self.report(now);
     }
 
-    /// Reports nodes for which the answer has changed. What one member finds out about a device, the
-    /// others may be about to find out as well, so a part of the truth waits.
+    /// Reports nodes whose readiness has changed. A partial result is delayed, because other members may be
+    /// about to reach the same one.
     fn report(&mut self, now: Instant) {
         let all = self.readiness();
         let Verifier { reported, unreported, .. } = &mut self.verifier;

@@ -1,4 +1,4 @@
-//! The ways to fence a node, for those who want to know before it is necessary.
+//! Enumerates the fencing methods of a node in advance, without fencing it.
 
 use std::cmp::Reverse;
 
@@ -7,9 +7,9 @@ use cib_model::FenceAgent;
 use crate::device::{Agents, Configuration, Device};
 
 impl Configuration {
-    /// The ways to fence `target`, in the order in which they are tried: all devices of one have to
-    /// succeed. `lists` tells whether a device that has to be asked can fence the node. One that hears
-    /// crash dumps is none: most nodes that fail write no dump.
+    /// The methods to fence `target`, in the order in which they are tried; all devices of a method must
+    /// succeed. `lists` returns whether a device that must be queried can fence the node. Crash dump
+    /// listeners are excluded, because most failed nodes write no dump.
     pub(crate) fn ways(
         &self,
         target: &str,
@@ -33,7 +33,7 @@ impl Configuration {
         devices.into_iter().map(|device| vec![device]).collect()
     }
 
-    /// Why there is no way to fence `target`.
+    /// Explains why `target` has no fencing method.
     pub(crate) fn without_way(&self, target: &str, agents: &Agents) -> String {
         let flaws = self.usable_levels(target, agents).map(|(_, flaws)| flaws.join("; "));
         let reason = match self.devices.values().any(Device::hears_dumps) {
@@ -48,12 +48,12 @@ impl Configuration {
 }
 
 impl Device {
-    /// Whether it can do more than give nodes access, or listen to them.
+    /// Whether the device can fence, as opposed to only unfencing or listening for crash dumps.
     fn can_fence(&self, agent: Option<&FenceAgent>) -> bool {
         !self.hears_dumps() && agent.is_none_or(|agent| agent.has("off") || agent.has("reboot"))
     }
 
-    /// Whether `member` may use it to fence `target`.
+    /// Whether `member` may use this device to fence `target`.
     pub(crate) fn serves(&self, member: &str, target: &str, agent: Option<&FenceAgent>) -> bool {
         member != target
             && !self.banned.contains(member)

@@ -56,7 +56,7 @@ fn sound() -> String {
     )
 }
 
-/// The findings as severity and what is wrong.
+/// Returns the severity and summary of each finding.
 fn found(text: &str, site: &Site) -> Vec<String> {
     let found = audit(&config(text), &BTreeMap::new(), site);
     found.into_iter().map(|f| format!("{:?}: {}", f.severity, f.what)).collect()

@@ -1,4 +1,4 @@
-//! The configuration of fence devices, and what their agents say about themselves.
+//! Fence device configuration and agent metadata.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn resources(text: &str) -> Configuration {
     config(&format!("<resources>{text}</resources>"))
 }
 
-/// The runs that a first node makes, without ending them, and their targets.
+/// Returns the first node's in-flight runs and their targets, without completing them.
 fn under_way(bench: &mut Bench) -> Vec<(RunId, String)> {
     let fencer = &mut bench.fencers[0];
     let mut runs = Vec::new();
@@ -307,7 +307,7 @@ fn the_maximum_limits_the_delay_of_a_device() {
     }
 }
 
-/// Operators see how long a fence may take: that of all devices, their delays, and a fifth more.
+/// The logged timeout is the sum of all device timeouts and delays, plus 20%.
 #[test]
 fn the_log_says_how_long_a_fence_may_take() {
     let config = resources(
@@ -392,7 +392,7 @@ fn a_request_can_add_to_the_delay_of_the_devices_or_do_without() {
     }
 }
 
-/// A node without the agent cannot ask the device, but others can.
+/// A node without the agent cannot query the device, but others can.
 #[test]
 fn a_device_is_asked_by_another_node_if_this_one_cannot() {
     let mut bench = Bench::new(&["n1", "n2"], &resources(&device("d", "pcmk_host_check=status")));
@@ -454,8 +454,8 @@ fn levels_with_the_same_target_and_index_are_one_and_those_by_name_come_first() 
     }
 }
 
-/// An agent that ignores the target would cut the power of the wrong node, and report success.
-/// It says "off" of a node that has no access to the storage, which may run all the same.
+/// A storage fencing device reports a node without storage access as "off", although the node may still be
+/// running.
 #[test]
 fn a_device_that_cuts_off_storage_says_nothing_about_power() {
     let scsi = device("scsi", "pcmk_host_list=n3").replace(
@@ -512,7 +512,7 @@ fn a_device_in_a_level_is_not_used_for_a_node_that_it_does_not_cover() {
     }
 }
 
-/// The runs that are made now, as (run, device, action); messages to other members are lost.
+/// Returns the new runs as (run, device, action), and drops messages to other members.
 fn runs_of_n1(fencer: &mut Fencer) -> Vec<(RunId, String, String)> {
     let mut runs = Vec::new();
     while let Some(effect) = fencer.poll_effect() {
@@ -541,7 +541,7 @@ fn a_device_that_does_not_answer_hardly_delays_one_that_is_ready() {
     fencer.handle_timeout(at(5000));
     let [(off, ready, action)] = &runs_of_n1(fencer)[..] else { panic!("it no longer waits") };
     assert_eq!((ready.as_str(), action.as_str()), ("ready", "off"));
-    // The other device is still there for the case that this one fails.
+    // The other device remains available as a fallback.
     fencer.handle(at(5100), Input::Finished { run: *list, result: Ok("n3".into()) });
     let failed = |run| Input::Finished { run, result: Err("broken".to_owned().into()) };
     fencer.handle(at(5200), failed(*off));

@@ -1,8 +1,8 @@
-//! Nodes that write a crash dump, and say so to `fence_kdump`.
+//! Crash dump notifications (`fence_kdump`).
 
 use super::*;
 
-/// `dump` hears crash dumps of n3, and is tried before `power`, which switches it off.
+/// `dump` listens for crash dumps of n3, and is tried before `power`, which powers it off.
 fn bench(members: &[&str]) -> Bench {
     let listener = device("dump", "pcmk_host_list=n3 ip=dump").replace("fence_x", "fence_kdump");
     let power = device("power", "pcmk_host_list=n3 ip=power");
@@ -14,7 +14,7 @@ fn bench(members: &[&str]) -> Bench {
     Bench::new(members, &config(&text))
 }
 
-/// The devices that were used, by whom.
+/// Returns the devices that were used and their executors.
 fn used(bench: &Bench) -> Vec<String> {
     let word = |line: &str, name: &str| {
         line.split(name)
@@ -50,7 +50,7 @@ fn a_node_that_writes_none_is_switched_off_as_soon_as_one_member_has_heard_nothi
     assert_eq!(bench.ended[0].1.state, State::Done);
 }
 
-/// Anyone can send a message in its name.
+/// Dump notifications can be spoofed.
 #[test]
 fn nobody_listens_for_the_dump_of_a_member() {
     let mut bench = bench(&["n1", "n2", "n3"]);
@@ -71,7 +71,7 @@ fn nobody_listens_for_the_dump_of_a_node_without_power() {
     bench.settle(|_, _| Ok(String::new()));
     assert_eq!(used(&bench), ["n1 power"]);
 
-    // Once it has been back, that is outdated.
+    // The result is outdated once the node has rejoined.
     for members in [&["n1", "n2", "n3"][..], &["n1", "n2"]] {
         let members = members.iter().map(|name| (*name).to_owned()).collect();
         bench.fencers[0].handle(at(0), Input::View(members));

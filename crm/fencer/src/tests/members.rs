@@ -1,11 +1,11 @@
-//! Members that come, are restarted, or are lost while they fence others.
+//! Members that join, restart or are lost during fencing.
 
 use super::*;
 
 #[test]
 fn what_a_lost_node_was_to_direct_ends_in_words() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n1")));
-    // n2 is lost, or restarted, before it learns that it should direct the fencing of n1.
+    // n2 is lost or restarts before it learns that it owns the fencing of n1.
     let lost: [&[Input]; 2] = [
         &[Input::View(vec!["n1".into()])],
         &[Input::View(vec!["n1".into(), "n2".into()]), Input::Newcomers(vec!["n2".into()])],
@@ -33,7 +33,7 @@ fn a_restarted_member_is_not_waited_for_when_a_node_is_unfenced() {
     let mut bench = Bench::new(&["n1", "n2"], &config);
     bench.fencers.truncate(1);
     bench.request("n3", "on");
-    // After n1 it is the turn of n2, whose daemon is restarted before it answers.
+    // n2 tries after n1, but its daemon restarts before it replies.
     bench.run_until(1, |_, _| Err("no contact to the device".to_owned()));
     assert!(bench.ended.is_empty());
     let members = ["n1", "n2"].map(str::to_owned).to_vec();
@@ -54,7 +54,7 @@ fn a_member_that_comes_later_has_the_same_history() {
         bench.settle(|_, _| Ok(String::new()));
     }
     let members = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
-    // The incarnation that was to be ended is still alive, and learns about it.
+    // The targeted incarnation is still alive and learns that it was fenced.
     bench.fencers.push(Fencer::new("n3", Incarnation(1), 5_000_000));
     for fencer in &mut bench.fencers {
         fencer.handle(at(9), Input::View(members.clone()));
@@ -74,7 +74,7 @@ fn a_member_that_comes_later_has_the_same_history() {
     assert_eq!(bench.fencers[2].history().count(), 0);
 }
 
-/// Only a restart of the host ends that for certain: a fence may just have cut it off from its disks.
+/// Only a reboot is certain to stop those resources: fencing may only have revoked storage access.
 #[test]
 fn a_daemon_learns_of_the_fence_of_an_earlier_one_that_has_left_something_running() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
@@ -138,7 +138,7 @@ fn a_member_that_joins_during_an_operation_merges_requests_with_it_as_the_others
     }
 }
 
-/// A history that was sent for an earlier view may be delivered after the end that the newcomer has missed.
+/// A history sent for an earlier view may be delivered after an end that the new member missed.
 #[test]
 fn a_newcomer_ends_a_pending_operation_that_a_later_history_has_as_ended() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));

@@ -25,7 +25,7 @@ fn until_on(bench: &mut Bench) -> RunId {
     panic!("it is not powered on: {:?}", bench.log);
 }
 
-/// Who has run which action.
+/// Returns each run's executor and action.
 fn runs(bench: &Bench) -> Vec<String> {
     bench.log.iter().map(|line| line.replace(": action=", " ")).collect()
 }
@@ -98,7 +98,7 @@ fn a_later_off_cancels_the_power_on_unless_it_fails() {
         let mut bench = bench_of("fence_ipmilan", "", BUILT_IN);
         let run = until_on(&mut bench);
         bench.log.clear();
-        // Another member requests it.
+        // Another member makes the request.
         bench.fencers.swap(0, 1);
         bench.request("n3", "off");
         let begin = bench.fencers[0].poll_effect().unwrap();

@@ -101,7 +101,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
                 Effect::Broadcast(message) => {
                     fencer.handle(at(0), Input::Delivered("n1".into(), message));
                 }
-                // After a failure the agents are asked again what they can do.
+                // After a failure, agent metadata is requested again.
                 Effect::Run { run, device, .. } if !device.is_empty() => runs.push(run),
                 Effect::Ended { record, .. } => ended = Some(record.state),
                 Effect::Run { .. }
@@ -254,7 +254,7 @@ fn a_missing_node_that_returns_before_its_fence_begins_is_spared() {
     }
 }
 
-/// The DC asks for a reboot of the node that an operator is switching off.
+/// The DC requests a reboot of a node that an operator is powering off.
 #[test]
 fn what_was_switched_off_is_not_switched_on_again_for_somebody_who_missed_it() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
@@ -306,7 +306,7 @@ fn a_missing_node_that_returns_while_its_fence_is_delayed_is_spared() {
     assert!(bench.log.is_empty());
 }
 
-/// It does not mean that the node has access to its storage again.
+/// A confirmation does not restore the node's storage access.
 #[test]
 fn a_confirmation_that_a_node_is_down_leaves_its_unfencing_alone() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));

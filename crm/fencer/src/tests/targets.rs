@@ -1,4 +1,4 @@
-//! A device must belong to its node.
+//! Detection of devices that control the wrong host.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Devices are verified before they are needed.
+//! Periodic device verification.
 
 use super::*;
 
@@ -78,7 +78,7 @@ fn a_device_that_dies_is_reported_once_and_so_is_its_return() {
     assert_eq!(bench.said, ["Node c can be fenced: its devices work"]);
 }
 
-/// A device that takes long to fail is wanted again by everyone as soon as it is free.
+/// All members contend for a slow-failing device as soon as it is released.
 #[test]
 fn every_member_gets_its_turn_with_a_device_that_hangs() {
     let every = Duration::from_secs(5);
@@ -86,7 +86,7 @@ fn every_member_gets_its_turn_with_a_device_that_hangs() {
     for fencer in &mut bench.fencers {
         fencer.handle(at(0), Input::VerifyEvery(Some(every)));
     }
-    // Agents run outside of the bench's time, so the claims are handed out here.
+    // Agents run outside the bench's clock, so the test delivers the claims itself.
     let mut turns: BTreeMap<String, u32> = BTreeMap::new();
     let mut now = Instant(0);
     for _ in 0..200 {
@@ -102,7 +102,7 @@ fn every_member_gets_its_turn_with_a_device_that_hangs() {
                 }
             }
         }
-        // The ring serves them in the same order each time.
+        // The ring orders the members' messages the same way each time.
         let mut runs = Vec::new();
         while !messages.is_empty() || !runs.is_empty() {
             for (sender, message) in std::mem::take(&mut messages) {
@@ -157,7 +157,7 @@ fn what_one_member_cannot_reach_is_a_reduced_readiness() {
     check(&bench, &[("a", Ready::Reduced), ("b", Ready::Yes), ("c", Ready::Reduced)]);
     assert!(bench.said[0].contains("can still be fenced"), "{:?}", bench.said);
 
-    // Only the other one is left.
+    // Only one other member remains.
     for name in ["a", "b"] {
         let fencer = bench.fencers.iter_mut().find(|f| f.local == name).unwrap();
         fencer.handle(at(bench.now), Input::View(vec!["a".into(), "b".into()]));
@@ -268,7 +268,7 @@ fn two_members_do_not_use_a_device_at_the_same_time() {
     assert!(claims(fencer));
 }
 
-/// What a member does next: it runs the agent of a device, or says what it has found out.
+/// Returns a member's next step: an agent run, or the check results that it reports.
 fn next(fencer: &mut Fencer, now: &mut Instant) -> Result<(RunId, String), Vec<Check>> {
     for _ in 0..20 {
         while let Some(effect) = fencer.poll_effect() {
@@ -290,7 +290,7 @@ fn next(fencer: &mut Fencer, now: &mut Instant) -> Result<(RunId, String), Vec<C
     panic!("nothing is verified");
 }
 
-/// As one does that waits for a disk which does not answer.
+/// Models an agent blocked on an unresponsive disk.
 #[test]
 fn an_agent_that_cannot_be_ended_is_a_failure_and_the_only_one_of_its_device() {
     let mut bench = bench(&["a", "b", "c"], "");
