@@ -18,7 +18,7 @@ use crate::Setup;
 pub(crate) const CONTROLLER: &str = "controller";
 pub(crate) const ATTRIBUTES: &str = "attributes";
 
-/// How many changed elements an event names, and how many bytes their paths may have together.
+/// Limits of a change event: the number of listed elements, and the total size of their paths in bytes.
 const NAMED_MAX: usize = 20;
 const PATHS_MAX: usize = 4096;
 
@@ -27,7 +27,7 @@ pub(crate) fn internal(client: &str) -> Who {
     Who { user: "root".to_owned(), client: client.to_owned(), internal: true, ..Who::default() }
 }
 
-/// Changed attributes, as facts for the CIB.
+/// Converts changed attributes to CIB updates.
 pub(crate) fn attribute_updates(
     written: Vec<Written>,
     nodes: &BTreeMap<NodeId, String>,
@@ -40,8 +40,8 @@ pub(crate) fn attribute_updates(
     written.into_iter().map(update).collect()
 }
 
-/// What a patchset means for the plan, and for the machines that keep a part of the CIB; `cib` is
-/// the result. `internal` tells that one of the cluster's own parts made the change.
+/// Classifies a patchset's impact on the plan and on the machines that own part of the CIB. `cib` is the
+/// patched CIB, and `internal` is true if the cluster itself made the change.
 pub(crate) fn classify(
     patch: Node<'_>,
     cib: Node<'_>,
@@ -61,13 +61,13 @@ pub(crate) fn classify(
         configuration: config_changed,
         attributes,
         tickets,
-        // Somebody who deletes history entries, and nothing else, wants the resource to be probed.
+        // A client that deletes only history entries wants the resource to be probed.
         history_removed: !internal && history_deleted,
         kept_changed: !internal && (state || (config_changed && lacks())),
     }
 }
 
-/// A patchset as subscribers hear of it, and the version that it has led to.
+/// Summarizes a patchset and the resulting version for subscribers.
 pub(crate) fn changes(version: Version, patch: &Doc) -> CibChanges {
     let (mut elements, mut more, mut length) = (Vec::new(), 0, 0);
     for (change, path) in cib_xml::patch::elements(patch) {
@@ -81,8 +81,8 @@ pub(crate) fn changes(version: Version, patch: &Doc) -> CibChanges {
     CibChanges { version: version.to_string(), elements, more }
 }
 
-/// The nodes that have been members, according to the CIB. A report that one of `rivals` is down
-/// does not count: it may be outdated.
+/// The nodes that have been members, according to the CIB. A "down" state of one of `rivals` is ignored,
+/// because it may be stale.
 pub(crate) fn seen_nodes(cib: Node<'_>, rivals: &[NodeId]) -> Vec<Seen> {
     let seen = |state: RecordedNode<'_>| {
         let node = NodeId(state.id()?.parse().ok()?);
@@ -125,7 +125,7 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
     let joining = [ms("join-integration-timeout"), ms("election-timeout"), pending];
     let joining = joining.into_iter().filter(|limit| *limit > 0);
     let greeting_ms = joining.min().unwrap_or(120_000);
-    // A limit may be INFINITY, which is the same as none.
+    // INFINITY means no limit.
     let fence_limit = set.get("fence-limit").and_then(|limit| limit.trim().parse().ok());
     Options {
         dc_deadtime_ms: ms("dc-deadtime"),
@@ -137,14 +137,14 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
         fence_limit_interval_ms: ms("fence-limit-interval"),
         load_threshold: percentage.unwrap_or(0),
         node_actions: number("node-action-limit").unwrap_or(0),
-        // INFINITY is not a number.
+        // INFINITY does not parse as a number.
         fencing_attempts: number("fencing-max-attempts").unwrap_or(u32::MAX),
         panics: set.get("fencing-reaction").is_some_and(|v| v.trim().eq_ignore_ascii_case("panic")),
         greeting_ms,
         publishing_ms: Some(ms("join-finalization-timeout"))
             .filter(|ms| *ms > 0)
             .unwrap_or(1_800_000),
-        // A node that had to leave earlier is no longer pending.
+        // A node that the join timeout has already evicted is no longer pending.
         fences_pending: pending > 0 && pending <= greeting_ms,
         transition_delay_ms: ms("transition-delay"),
         stops_without_quorum: matches!(policy, Policy::Stop | Policy::Demote | Policy::Fence),
@@ -155,7 +155,7 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
     }
 }
 
-/// How often fence devices are verified, if they are.
+/// The device verification interval; `None` if disabled.
 pub(crate) fn verification_interval(set: &cib_model::Options) -> Option<Duration> {
     let ms = u64::from(set.duration_ms("fencing-verify-interval"));
     (ms > 0 && set.flag("fencing-enabled")).then(|| Duration::from_millis(ms))
@@ -185,8 +185,8 @@ mod tests {
         assert_eq!((told.elements, told.more), (vec![first], 2));
     }
 
-    /// Options that are missing or invalid have the default from the table of options, which is
-    /// also what the controller starts with.
+    /// Missing or invalid options get the default from the options table, which is also the controller's
+    /// initial value.
     #[test]
     fn the_controller_obeys_the_options_that_plans_are_made_with() {
         let read = |sets: &str, at: i64| {

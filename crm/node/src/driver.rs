@@ -1,5 +1,5 @@
-//! What carries out a node's effects. The daemon and the simulator each implement [`Driver`] and
-//! share [`carry_out`], so an effect, and the failure to carry it out, means the same in both.
+//! The effect interpreter. The daemon and the simulator each implement [`Driver`] and share [`carry_out`], so
+//! effects and their failures behave the same in both.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use membership_base::Guarantee;
 
 use crate::{AlertCall, AlertCallId, Effect, Input, Question, SecretErrand};
 
-/// How a daemon exits.
+/// The daemon's exit reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It has left the ring in an orderly way.
+    /// The node left the ring gracefully.
     Left,
-    /// The same, because it cannot write the CIB. It may be restarted, and joins once it can write
-    /// again.
+    /// The node left gracefully because it cannot write the CIB. It may be restarted, and joins once it can
+    /// write again.
     CannotWrite,
-    /// It has left the ring without having stopped everything: the others have this node fenced.
+    /// The node left the ring without stopping everything, so its peers will fence it.
     Forced,
-    /// It left the ring earlier, after a failure. It must not be restarted automatically.
+    /// The node left the ring after a fatal error. It must not be restarted automatically.
     Failed {
         /// Resources that may still be running on the host.
         left: Vec<String>,
@@ -32,7 +32,8 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// Whether only a restart of the host ends what may still run there, and will run elsewhere.
+    /// Whether the host must reboot to stop resources that may still run there and will be recovered
+    /// elsewhere.
     pub fn needs_restart(&self) -> bool {
         match self {
             Exit::Left | Exit::CannotWrite => false,
@@ -42,28 +43,25 @@ impl Exit {
     }
 }
 
-/// What a node needs from its surroundings. All methods return immediately; the result of anything
-/// that takes time arrives later as an [`Input`]. An error means that nothing was done, and gives
-/// the reason.
+/// A node's interface to the outside world. All methods return immediately; the result of a slow operation
+/// arrives later as an [`Input`]. An error means that nothing was done, and gives the reason.
 pub trait Driver {
     /// Passes a message to the ring.
     ///
     /// # Errors
-    /// If the ring has no room for it, or had none for an earlier one: the members rely on getting the
-    /// messages of a node without a gap.
+    /// If the ring's queue is full, or was full for an earlier message: members rely on receiving a node's
+    /// messages without gaps.
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String>;
-    /// Writes the CIB, or what has changed in it, to disk, then sends [`Input::Persisted`] or
-    /// [`Input::NotPersisted`].
+    /// Writes the CIB or its changes to disk, then sends [`Input::Persisted`] or [`Input::NotPersisted`].
     fn persist(&mut self, save: disk::Save, version: Version);
-    /// Saves a CIB that lost against that of another partition to a separate file.
+    /// Backs up a CIB that was superseded by another partition's CIB.
     fn set_aside(&mut self, doc: Doc, reason: String);
-    /// Records what a resource was started with for later daemons on this host, or removes the
-    /// record.
+    /// Stores or removes a resource's start parameters for later daemons on this host.
     ///
     /// # Errors
     /// If the record cannot be written or removed.
     fn keep_started(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String>;
-    /// Records the node's transient attributes until the daemon ends in an orderly way, or the host does.
+    /// Stores the node's transient attributes until a graceful shutdown or a reboot.
     fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
@@ -88,11 +86,11 @@ pub trait Driver {
     fn kill_fence_agent(&mut self, run: crm_fencer::RunId);
     /// Calls an alert agent, then sends [`Input::AlertAgentEnded`].
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall);
-    /// Has [`SecretErrand::carry_out`] called, in the order of the errands, and sends the inputs
-    /// that it returns.
+    /// Queues a job for [`SecretErrand::carry_out`], to run in FIFO order, and sends the inputs that it
+    /// returns.
     ///
     /// # Errors
-    /// If too many errands are waiting.
+    /// If the queue is full.
     fn secrets(&mut self, errand: SecretErrand) -> Result<(), String>;
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
@@ -100,11 +98,11 @@ pub trait Driver {
     fn keep_input(&mut self);
     /// Adds a fact to the history.
     fn record(&mut self, at_ms: u64, fact: Fact);
-    /// Has a question answered from [`Node::snapshot`](crate::Node::snapshot), outside of the
-    /// machines, then sends [`Input::Answered`].
+    /// Queues a query for evaluation against [`Node::snapshot`](crate::Node::snapshot) outside the machines,
+    /// then sends [`Input::Answered`].
     ///
     /// # Errors
-    /// If too many questions are waiting.
+    /// If the queue is full.
     fn ask(&mut self, id: u64, question: Question) -> Result<(), String>;
     /// Replies to a tool.
     fn reply(&mut self, id: u64, response: Response);
@@ -112,17 +110,16 @@ pub trait Driver {
     fn publish(&mut self, event: EventKind);
     /// Writes a line to the log.
     fn log(&mut self, level: Level, text: String);
-    /// Writes a line to the log that can be found by what it is about.
+    /// Writes a line to the log, tagged with its subject.
     fn log_about(&mut self, level: Level, text: String, _subject: Subject) {
         self.log(level, text);
     }
-    /// What this host has logged from the first to the second time, in milliseconds since the epoch. It has
-    /// to fit into a small message: [`NodeLog::lacks`] says if there is more.
+    /// Returns this host's log messages in a time range, in milliseconds since the epoch. The result must fit
+    /// into a small message; [`NodeLog::lacks`] reports truncation.
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog;
     /// Leaves the ring; the daemon keeps running.
     fn leave_ring(&mut self);
-    /// Tells the vote counter that this node has the CIB and the secrets of the members of the view
-    /// with this id.
+    /// Notifies the vote counter that this node has the same CIB and secrets as the members of this view.
     fn synced(&mut self, view: u64);
     /// Restarts the host immediately, if possible.
     fn restart_host(&mut self);
@@ -130,13 +127,13 @@ pub trait Driver {
     fn end(&mut self, exit: Exit);
 }
 
-/// Carries out one effect. If it has an immediate result, that is returned: the node handles it
-/// before any other input, once all pending effects have been carried out.
+/// Executes one effect and returns its immediate result, if any. The node handles that result before any
+/// other input, once all pending effects have been executed.
 #[must_use]
 pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
     match effect {
         Effect::Send { bytes, guarantee } => {
-            // The node relies on the message, so it cannot go on without it.
+            // The node cannot continue safely without this message.
             return driver.send(bytes, guarantee).err().map(|reason| Input::Fail { reason });
         }
         Effect::Persist { save, version } => driver.persist(save, version),

@@ -1,4 +1,4 @@
-//! Work on the secrets of a host that a node requests, and its results.
+//! Background I/O jobs on a host's secrets.
 
 use crm_api::secret::{Change, MARK, Place, Secret};
 use membership_base::NodeId;
@@ -7,10 +7,10 @@ use crate::Input;
 
 /// The secrets on a host.
 pub trait SecretFiles {
-    /// A value, with its timestamp in milliseconds since the epoch.
+    /// Reads a value and its timestamp in milliseconds since the epoch.
     ///
     /// # Errors
-    /// If there is none, or it was damaged; says what to do.
+    /// If the value is missing or corrupt. The message suggests a fix.
     fn read(&self, place: &Place) -> Result<(u64, Secret), String>;
 
     /// Stores a value with its timestamp, or removes it; durable once this returns.
@@ -20,30 +20,27 @@ pub trait SecretFiles {
     fn write(&mut self, at_ms: u64, change: &Change) -> Result<(), String>;
 }
 
-/// Work on the secrets of a host.
+/// A background job on a host's secrets.
 #[derive(Clone, Debug)]
 pub enum SecretErrand {
     /// Store or remove a value, on request of an operator.
     Keep {
         /// The node that received the request.
         asker: NodeId,
-        /// The number that this node gave the change.
+        /// The requesting node's id for the change.
         number: u64,
         /// The timestamp of the change, in milliseconds since the epoch.
         at_ms: u64,
-        /// The change.
         change: Change,
     },
     /// Store a value that another member has, unless the one on this host is at least as new.
     Fill {
         /// The timestamp of the value, in milliseconds since the epoch.
         at_ms: u64,
-        /// The value.
         change: Change,
     },
-    /// Find out which of these secrets are on this host.
+    /// Check which of these secrets exist on this host.
     Look {
-        /// The view that this is for.
         view: u64,
         /// The secrets that the CIB names.
         places: Vec<Place>,
@@ -56,7 +53,7 @@ pub enum SecretErrand {
 }
 
 impl SecretErrand {
-    /// Does the work, and returns the resulting inputs of the node.
+    /// Executes the job and returns the resulting node inputs.
     #[must_use]
     pub fn carry_out(self, files: &mut impl SecretFiles) -> Vec<Input> {
         match self {
@@ -87,7 +84,7 @@ impl SecretErrand {
         }
     }
 
-    /// The inputs of the node if this errand is never carried out, for this reason.
+    /// The node input to send if the job is rejected for this reason.
     pub(crate) fn refused(self, reason: String) -> Option<Input> {
         match self {
             SecretErrand::Keep { asker, number, .. } => {

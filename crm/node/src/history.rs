@@ -40,7 +40,7 @@ pub(crate) fn result(at_ms: u64, report: &WireReport) -> Action {
     }
 }
 
-/// The result of a fence.
+/// The result of a fencing operation.
 pub(crate) fn fence(at_ms: u64, record: &crm_fencer::Record, error: Option<&str>) -> Action {
     let confirmed = record.device.as_ref().map(|device| format!("confirmed by {device}"));
     Action {

@@ -1,12 +1,12 @@
-//! The machines of one node, wired together: in the same way in the daemon and in the simulator.
+//! Wires together the state machines of one node, identically in the daemon and in the simulator.
 //!
-//! A [`Node`] holds the CIB store, the attribute manager, the fencer, the executor and the
-//! controller, and passes the output of each to the others. What remains are effects on the outside
-//! world ([`Effect`]): messages for the ring, files, processes, replies to tools. The ring itself
-//! is not part of it; it provides [`Input::View`] and [`Input::Delivered`].
+//! A [`Node`] holds the CIB store, the attribute manager, the fencer, the executor and the controller, and
+//! routes the output of each to the others. The remaining output consists of external effects ([`Effect`]):
+//! ring messages, files, processes, replies to tools. The ring is not part of the node; it provides
+//! [`Input::View`] and [`Input::Delivered`].
 //!
-//! It makes no decisions, with one exception: a plan is computed only from a CIB that contains
-//! everything that this node has written so far.
+//! The node contains no policy, with one exception: a plan is computed only from a CIB that contains all of
+//! this node's earlier writes.
 
 #![forbid(unsafe_code)]
 
@@ -43,21 +43,20 @@ pub use errand::{SecretErrand, SecretFiles, fill_in_secrets};
 pub use node::Node;
 pub use question::{Answer, Question};
 
-/// What a node needs to know when it starts.
+/// A node's startup parameters.
 pub struct Setup {
     /// This node.
     pub local: NodeId,
     /// All configured nodes with their names; contains the local one.
     pub nodes: BTreeMap<NodeId, String>,
-    /// The nodes for which `corosync.conf` has only addresses, with these. If the local node is one of
-    /// them, it has its host name in [`Setup::nodes`]. The others tell theirs.
+    /// Nodes that have only addresses in `corosync.conf`, each with its address. If the local node is one of
+    /// them, its host name is in [`Setup::nodes`]. The others announce their names.
     pub unnamed: BTreeMap<NodeId, String>,
     /// The votes of each node.
     pub votes: BTreeMap<NodeId, u32>,
-    /// How many votes are expected, with those of the quorum device.
+    /// Expected votes, including the quorum device's votes.
     pub expected_votes: u32,
-    /// The nodes that only vote, possibly the local one. They run nothing, and keep nothing of what the
-    /// cluster does.
+    /// Vote-only nodes, possibly including the local one. They run no resources and keep no cluster state.
     pub votes_only: BTreeSet<NodeId>,
     /// The cluster's name.
     pub cluster: String,
@@ -69,21 +68,19 @@ pub struct Setup {
     pub zone_s: i32,
     /// The CIB as it was on disk.
     pub cib: Doc,
-    /// What earlier daemons on this host have started and not stopped: everything recorded by
+    /// Resources that earlier daemons on this host started and did not stop: everything recorded by
     /// [`Effect::KeepStarted`] and [`Effect::RunAgent`] since the host booted.
     pub started: BTreeMap<String, StartedWith>,
-    /// The earliest daemon that anything in [`Setup::started`] is from, if that is known.
+    /// The earliest daemon incarnation that started anything in [`Setup::started`], if known.
     pub left_by: Option<Incarnation>,
     /// Whether messages between members are encrypted.
     pub encrypted: bool,
-    /// How long a missing node may take to return before it is fenced, if its fence device does not
-    /// say that it is off.
+    /// Grace period for a missing node before it is fenced, unless its fence device reports it as off.
     pub patience: Duration,
-    /// Whether the node joins in standby; `None` to join in the state that it had
-    /// (`PCMK_node_start_state`).
+    /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
-    /// The time within which this host's watchdog restarts it after it was cut off from the other
-    /// nodes, unless nothing runs here. `None` if no watchdog is armed.
+    /// The time within which the watchdog resets this host after it is isolated while running resources.
+    /// `None` if no watchdog is armed.
     pub watchdog: Option<Duration>,
     /// The name of this program.
     pub version: String,
@@ -99,15 +96,15 @@ enum Message {
     Controller(crm_controller::Message),
     History(Note),
     Secret(node::SecretMessage),
-    /// A member has to restart its host: its watchdog is the only device to fence it.
+    /// Asks a member to reboot itself, because its watchdog is its only fence device.
     Restart {
         node: NodeId,
         incarnation: Option<Incarnation>,
         reason: String,
     },
-    /// The host name of the sender, for which `corosync.conf` has only addresses.
+    /// The host name of a sender that has only addresses in `corosync.conf`.
     Name(String),
-    /// These members only vote. If the sender is one of them, nothing runs on its host.
+    /// These members are vote-only. If the sender is one of them, it runs no resources.
     VotesOnly {
         view: u64,
         nodes: Vec<NodeId>,
@@ -125,8 +122,8 @@ pub const REQUEST_MAX: usize = 32 << 20;
 
 /// The inputs of a node.
 pub enum Input {
-    /// The wall clock or its zone was set, or has drifted from the machine's clock, as after a suspend or with
-    /// NTP.
+    /// The wall clock or time zone was changed, or the wall clock has drifted from the machine's clock
+    /// (suspend, NTP).
     Clock {
         /// Milliseconds since the epoch at the origin of the machine's clock, according to the
         /// current wall clock.
@@ -138,16 +135,13 @@ pub enum Input {
     View(View),
     /// The ring delivers a message.
     Delivered(Delivered),
-    /// One of several links to a node has failed, or works again.
+    /// One of several links to a node has failed or recovered.
     LinkOutage {
-        /// The node.
         node: NodeId,
-        /// The link's number.
         link: u8,
-        /// Whether it has failed.
         failed: bool,
     },
-    /// All members use another `corosync.conf` from this point of the order on.
+    /// All members switch to a new `corosync.conf` at this point in the total order.
     Configured {
         /// The new value of [`Setup::nodes`].
         nodes: BTreeMap<NodeId, String>,
@@ -162,157 +156,131 @@ pub enum Input {
         /// The new value of [`Setup::patience`].
         patience: Duration,
     },
-    /// A request of a tool; it is answered with [`Effect::Reply`].
+    /// A request from a tool; answered with [`Effect::Reply`].
     Client {
-        /// The driver's number for the tool.
+        /// The client id assigned by the driver.
         id: u64,
-        /// Who sent it.
+        /// The sender's identity.
         who: Who,
-        /// The request.
         request: Request,
     },
-    /// [`Effect::Ask`] has been carried out.
+    /// The result of [`Effect::Ask`].
     Answered {
-        /// The driver's number for the tool.
+        /// The client id assigned by the driver.
         id: u64,
-        /// The result.
         answer: Answer,
     },
     /// A resource agent has exited.
     AgentFinished {
-        /// The run.
         run: crm_executor::RunId,
-        /// The result.
         outcome: Outcome,
     },
     /// The output of a resource agent's `meta-data`; sent before the end of its first run.
     Metadata {
-        /// The agent.
         agent: Agent,
-        /// The output.
         text: String,
     },
-    /// [`Effect::RunRemotely`] has been carried out, or its agent was killed.
+    /// The agent of an [`Effect::RunRemotely`] has exited or was killed.
     RemoteFinished {
-        /// The remote node.
         node: String,
-        /// The run; each remote node has its own numbers.
+        /// Run ids are per remote node.
         run: crm_executor::RunId,
-        /// The result.
         outcome: Outcome,
     },
     /// The output of `meta-data` of an agent on a remote node; sent before the end of its first run.
     RemoteMetadata {
-        /// The remote node.
         node: String,
-        /// The agent.
         agent: Agent,
-        /// The output.
         text: String,
     },
-    /// A remote node that was just connected asks to begin in a certain state (`PCMK_node_start_state`); sent
-    /// before the end of the connection's start.
+    /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
+    /// connection's start completes.
     RemoteStartState {
-        /// The remote node.
         node: String,
-        /// Whether that is standby.
         standby: bool,
     },
-    /// The connection to a remote node broke by itself. What was running there goes on, and its runs
-    /// are not reported any more.
+    /// The connection to a remote node broke unexpectedly. Its resources and agents keep running, but their
+    /// results are no longer reported.
     RemoteLost {
-        /// The remote node.
         node: String,
-        /// What happened.
         reason: String,
-        /// Whether another cluster has connected to it.
+        /// Whether another cluster has connected to the node.
         claimed: bool,
     },
     /// A fence agent has exited.
     FenceAgentFinished {
-        /// The run.
         run: crm_fencer::RunId,
-        /// Its standard output, or why it did not succeed.
+        /// The agent's standard output, or the failure.
         result: Result<String, AgentFailure>,
     },
-    /// [`Effect::CallAlertAgent`] has been carried out.
+    /// The result of [`Effect::CallAlertAgent`].
     AlertAgentEnded {
-        /// The call.
         id: AlertCallId,
-        /// Why it failed, if it did.
         result: Result<(), String>,
     },
-    /// What the cluster could not repair on its own so far: see [`Node::wants_troubles`].
+    /// The current problems that the cluster cannot repair; see [`Node::wants_troubles`].
     Troubles(BTreeSet<Trouble>),
     /// A plan has been computed.
     Planned {
-        /// Its number.
         plan: u32,
-        /// The plan, or why there is none.
         result: Result<Transition, String>,
-        /// The file that its input is kept in, if any.
+        /// The saved scheduler input file, if any.
         input: Option<String>,
     },
-    /// What [`Effect::Persist`] has asked for is on disk.
+    /// An [`Effect::Persist`] is durable.
     Persisted {
         /// The version of the CIB.
         version: Version,
     },
-    /// It could not be written: the disk is full or has failed.
+    /// An [`Effect::Persist`] failed: the disk is full or broken.
     NotPersisted {
         /// The path and the error.
         reason: String,
     },
-    /// [`SecretErrand::Keep`] has been carried out.
+    /// The result of [`SecretErrand::Keep`].
     SecretKept {
         /// The node that received the request.
         asker: NodeId,
-        /// The number that this node gave the change.
+        /// The requesting node's id for the change.
         number: u64,
-        /// The reason, if it failed.
         error: Option<String>,
     },
-    /// [`SecretErrand::Fill`] has been carried out.
+    /// The result of [`SecretErrand::Fill`].
     SecretFilled {
-        /// The name of the secret.
         place: Place,
-        /// The reason, if it failed.
         error: Option<String>,
     },
-    /// [`SecretErrand::Look`] has been carried out.
+    /// The result of [`SecretErrand::Look`].
     SecretsFound {
-        /// The view that it was for.
         view: u64,
         /// The secrets on this node, with their timestamps in milliseconds since the epoch.
         secrets: Vec<(Place, u64)>,
     },
     /// One of the secrets of [`SecretErrand::Read`].
     SecretRead {
-        /// Its timestamp, in milliseconds since the epoch.
+        /// The secret's timestamp, in milliseconds since the epoch.
         at_ms: u64,
-        /// The secret.
         change: Change,
     },
-    /// [`Effect::ReadLog`] has been carried out.
+    /// The result of [`Effect::ReadLog`].
     LogRead {
-        /// The member that asks.
+        /// The requesting member.
         asker: NodeId,
-        /// From when to when, in milliseconds since the epoch.
+        /// Time range in milliseconds since the epoch.
         span: (u64, u64),
-        /// What this host has logged.
         log: NodeLog,
     },
-    /// The load of this host; to be sent regularly.
+    /// The load of this host; sent periodically.
     Load(Load),
     /// An event on this host suggests that something has failed.
     CheckNow(Suspect),
-    /// What the driver has found out about this host, in place of earlier findings with the same prefix.
+    /// Host attributes observed by the driver. They replace earlier ones with the same prefix.
     Observed(Vec<Observed>),
-    /// Leave the cluster in an orderly way.
+    /// Leave the cluster gracefully.
     Shutdown,
-    /// A failure after which the node cannot go on.
+    /// A fatal error.
     Fail {
-        /// A sentence that describes it.
+        /// A complete sentence.
         reason: String,
     },
 }
@@ -320,62 +288,53 @@ pub enum Input {
 /// Attributes of the local node that the driver determines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Begins their names. Other attributes with this prefix are removed.
+    /// Name prefix. Other attributes with this prefix are removed.
     pub prefix: &'static str,
-    /// They are not written to the CIB.
+    /// Do not write the attributes to the CIB.
     pub private: bool,
-    /// The values, by the rest of the name.
+    /// The values, keyed by name without the prefix.
     pub values: BTreeMap<String, String>,
 }
 
-/// What a node wants to be done.
+/// Effects for the driver to execute.
 pub enum Effect {
     /// Send this over the ring.
     Send {
-        /// The message.
         bytes: Vec<u8>,
-        /// When it may be delivered.
+        /// The delivery guarantee.
         guarantee: Guarantee,
     },
     /// Write this to disk, then send [`Input::Persisted`] or [`Input::NotPersisted`].
     Persist {
-        /// The CIB, or what has changed in it.
+        /// The whole CIB or its changes.
         save: disk::Save,
-        /// The version that is then on disk.
+        /// The version on disk after the write.
         version: Version,
     },
-    /// Save this CIB to a file and name the file in the log: it lost against that of another
-    /// partition.
+    /// Back up a CIB that was superseded by another partition's CIB, and log the file name.
     SetAside {
-        /// The CIB.
         doc: Doc,
-        /// The reason.
         reason: String,
     },
     /// Run a resource agent.
     RunAgent {
-        /// The run's number.
         run: crm_executor::RunId,
-        /// What to run.
         operation: Operation,
         /// To be recorded first, as by [`Effect::KeepStarted`]. If that fails, the run ends with an
         /// error and the agent is not called.
         keep: Option<StartedWith>,
     },
-    /// Record what a resource was started with for later daemons on this host, or remove the
-    /// record.
+    /// Store or remove a resource's start parameters for later daemons on this host.
     KeepStarted {
-        /// The resource.
         resource: String,
-        /// What it was started with; `None` once it has stopped.
+        /// The start parameters; `None` once the resource has stopped.
         with: Option<StartedWith>,
     },
-    /// Record the node's transient attributes for a daemon that follows a crash; see
+    /// Store the node's transient attributes for recovery after a daemon crash; see
     /// [`Node::with_attributes`].
     KeepAttributes(Vec<crm_attributes::Update>),
     /// Kill the whole process group of a resource agent.
     KillAgent {
-        /// The run.
         run: crm_executor::RunId,
     },
     /// Run a resource agent once on a remote node that this node is connected to, then send
@@ -383,102 +342,83 @@ pub enum Effect {
     RunRemotely {
         /// The remote node, which is also the id of its connection resource.
         node: String,
-        /// The run; each remote node has its own numbers.
+        /// Run ids are per remote node.
         run: crm_executor::RunId,
-        /// What to run.
         operation: Operation,
     },
     /// Kill the whole process group of a resource agent on a remote node, if that is possible.
     KillRemotely {
-        /// The remote node.
         node: String,
-        /// The run.
         run: crm_executor::RunId,
     },
     /// Run a fence agent.
     RunFenceAgent {
-        /// The run's number.
         run: crm_fencer::RunId,
-        /// The device's id.
         device: String,
-        /// The agent's name.
         agent: String,
-        /// Options for its standard input.
+        /// Options for the agent's standard input.
         options: Vec<(String, String)>,
-        /// Its timeout in milliseconds.
         timeout_ms: u64,
     },
     /// Call an alert agent.
     CallAlertAgent {
-        /// The call's number.
         id: AlertCallId,
-        /// What to call.
         call: AlertCall,
     },
-    /// Work on the secrets of this host, see [`SecretErrand::carry_out`].
+    /// Run a background job on this host's secrets; see [`SecretErrand::carry_out`].
     Secrets(SecretErrand),
     /// Compute a plan.
     Schedule {
-        /// Its number.
         plan: u32,
-        /// From this CIB.
         cib: Arc<Doc>,
-        /// At this time.
         now: Time,
     },
-    /// Keep the input of the latest plan: the plan is being carried out.
+    /// Save the scheduler input of the latest plan, which is now being executed.
     KeepInput,
     /// Add an event to the history; nothing waits for it.
     History {
         /// Wall-clock milliseconds since the epoch.
         at_ms: u64,
-        /// The event.
         fact: Fact,
     },
-    /// Have this question answered from [`Node::snapshot`], outside of the machines, then send
-    /// [`Input::Answered`].
+    /// Evaluate this query against [`Node::snapshot`] outside the machines, then send [`Input::Answered`].
     Ask {
-        /// The driver's number for the tool that asks.
+        /// The client id assigned by the driver.
         id: u64,
-        /// The question.
         question: Question,
     },
     /// Reply to a tool.
     Reply {
-        /// The driver's number.
+        /// The client id assigned by the driver.
         id: u64,
-        /// The answer.
         response: Response,
     },
     /// Notify the subscribers.
     Event(EventKind),
-    /// A line for the log.
     Log(Level, String),
-    /// The same, with what it is about.
+    /// Log a message tagged with its subject.
     LogAbout(Level, String, Subject),
-    /// Look up what this host has logged, then send [`Input::LogRead`].
+    /// Read this host's log, then send [`Input::LogRead`].
     ReadLog {
-        /// The member that asks.
+        /// The requesting member.
         asker: NodeId,
-        /// From when to when, in milliseconds since the epoch.
+        /// Time range in milliseconds since the epoch.
         span: (u64, u64),
     },
-    /// Leave the ring: the first step after a failure with which the node cannot go on. Its
-    /// resources are stopped next, and [`Exit::Failed`] follows.
+    /// Leave the ring: the first step after a fatal error. The node's resources are stopped next, and
+    /// [`Exit::Failed`] follows.
     LeaveRing,
-    /// Tell the vote counter that this node has the CIB and the secrets of the members of this view,
-    /// and that no lost node can have others acknowledged.
+    /// Notify the vote counter that this node has the same CIB and secrets as the members of this view, and
+    /// that no lost node can acknowledge different ones.
     Synced {
-        /// The id of the view.
         view: u64,
     },
-    /// Restart the host immediately. If that is not possible, go on with the next effects.
+    /// Reboot the host immediately. If that fails, continue with the next effects.
     RestartHost,
     /// Exit the daemon.
     End(Exit),
     /// Kill the whole process group of a fence agent that only reads a state.
     KillFenceAgent {
-        /// The run.
         run: crm_fencer::RunId,
     },
 }

@@ -50,13 +50,13 @@ pub(crate) use self::secrets::SecretMessage;
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
 
-/// The number of replies that may wait for earlier messages; further requests are refused.
+/// Maximum number of replies waiting for earlier messages; further requests are rejected.
 const REPLIES_MAX: usize = 16_384;
 
-/// How often rules are evaluated again if they may depend on the time.
+/// Re-evaluation interval for time-dependent rules.
 const RULES_EVERY: Duration = Duration::from_secs(60);
 
-/// What a pending CIB request or fencing ticket belongs to.
+/// The originator of a pending CIB request or fencing ticket.
 enum Asker {
     /// One of the machines, which does not wait for the result; the name is for the log.
     Machine {
@@ -66,20 +66,20 @@ enum Asker {
     },
     /// [`Node::take_back`].
     TakeBack,
-    /// A tool, by the driver's number.
+    /// A tool, by its client id.
     Client(u64),
     /// The controller's own ticket.
     Controller(u64),
 }
 
-/// One node; see the crate's page.
+/// One node; see the crate documentation.
 pub struct Node {
     setup: Setup,
     view: View,
     secrets: Secrets,
     names: Names,
     voters: Voters,
-    /// Nodes that are no longer configured, or only vote by now, but may still run resources.
+    /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
     store: Store,
     attributes: Attributes,
@@ -91,8 +91,7 @@ pub struct Node {
     requests: u64,
     cib_requests: BTreeMap<u64, Asker>,
     fence_tickets: BTreeMap<u64, Asker>,
-    /// How many messages this node has sent, how many of them the ring has delivered, and how many
-    /// it has yet to deliver.
+    /// Counts of this node's messages: sent, delivered and in flight.
     own_sent: u64,
     own_delivered: u64,
     own_undelivered: u64,
@@ -102,17 +101,17 @@ pub struct Node {
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     config_seen: bool,
-    /// This node is in sync with the view, and has yet to say so: see [`Node::tell_synced`].
+    /// This node is in sync with the view but has not reported it yet; see [`Node::tell_synced`].
     sync_untold: bool,
     /// See [`cib_model::Fencing::has_rules`].
     devices_have_rules: bool,
-    /// When the configuration is passed to the machines again, as a rule in it may begin or cease to hold.
+    /// Time at which to reapply the configuration, because the result of a rule may have changed.
     configured_until: Option<Instant>,
-    /// What the configuration contains that this cluster does not support, as it was logged.
+    /// The unsupported configuration items that have been logged.
     unsupported: Vec<String>,
     unconfirmed: unconfirmed::Waiting,
     watchdogs: Watchdogs,
-    /// The latest questions of this node to all members, by the time that they are about.
+    /// This node's recent log queries to all members, by time range.
     asked_logs: BTreeMap<log::Span, log::Asked>,
     barrier: Barrier,
     pings: Pings,
@@ -250,7 +249,7 @@ impl Node {
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
             Input::Troubles(found) => self.alerts.troubles(self.wall_ms(now), found),
             Input::Planned { plan, result, input } => {
-                // What depends on the time or on node attributes is re-evaluated with each plan.
+                // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {
                     self.configure(now);
                 }
@@ -287,9 +286,9 @@ impl Node {
         }
     }
 
-    /// Handles the passing of time.
+    /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
-        // Tools get their answer whatever has become of this node meanwhile.
+        // Tools get their reply regardless of this node's state.
         self.logs_timeout(now);
         self.barrier_timeout(now);
         self.pings_timeout(now);
@@ -314,7 +313,6 @@ impl Node {
         self.settle(now);
     }
 
-    /// The next effect to carry out.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -347,7 +345,7 @@ impl Node {
         .min()
     }
 
-    /// The CIB of this node, for use elsewhere: a copy that is shared until the next change.
+    /// Returns a copy of this node's CIB that is shared until the next change.
     pub fn snapshot(&mut self) -> Arc<cib_xml::Doc> {
         self.store.snapshot()
     }
@@ -357,19 +355,19 @@ impl Node {
         self.store.doc()
     }
 
-    /// Whether it is the CIB of all members of the view.
+    /// Whether this node's CIB is in sync with all members of the view.
     pub fn is_synced(&self) -> bool {
         self.store.is_synced() && !self.awaits_names()
     }
 
-    /// Whether nodes that are not members may have quorum as well until they are fenced.
+    /// Whether non-members may also have quorum until they are fenced.
     fn is_contested(&self, now: Instant) -> bool {
         self.store.is_contested(i64::try_from(self.wall_ms(now) / 1000).unwrap_or(0))
     }
 
-    /// Tells the vote counter that this node is in sync, after which it may go on without the other members.
-    /// That has to wait while lost nodes may have quorum as well. They may have fenced this node, and do not
-    /// know that it is back: once they have fenced the other members too, they acknowledge changes.
+    /// Notifies the vote counter that this node is in sync, after which it may continue without the other
+    /// members. Deferred while lost nodes may also have quorum: they may have fenced this node without
+    /// knowing that it is back, and will acknowledge changes once they have fenced the other members too.
     fn tell_synced(&mut self, now: Instant) {
         if self.sync_untold && !self.is_contested(now) {
             self.sync_untold = false;
@@ -377,8 +375,8 @@ impl Node {
         }
     }
 
-    /// Nodes that may still run resources although they are not members: lost, and neither fenced
-    /// nor confirmed to be down. Without fencing nobody can tell, and there are none.
+    /// Non-members that may still run resources: lost, and neither fenced nor confirmed down. Empty if
+    /// fencing is disabled, because their state cannot be determined.
     pub fn lost(&self, now: Instant) -> BTreeSet<NodeId> {
         let root = self.store.doc().root();
         if !cib_model::cluster_options(root, self.local_time(now)).flag("fencing-enabled") {
@@ -389,12 +387,12 @@ impl Node {
         lost.map(|seen| seen.node).collect()
     }
 
-    /// The operations that this node was told to carry out and has not reported yet.
+    /// Operations that were requested from this node and have not been reported yet.
     pub fn pending_operations(&self) -> impl Iterator<Item = &crm_executor::Operation> {
         self.executor.pending()
     }
 
-    /// The calls of alert agents that wait or are being made.
+    /// Number of queued and in-flight alert agent calls.
     pub fn alerts_under_way(&self) -> usize {
         self.alerts.under_way()
     }
@@ -442,8 +440,8 @@ impl Node {
     fn send(&mut self, message: Message) {
         let counts = message.is_awaited();
         match message.encode() {
-            // Requests are limited and the CIB is sent in parts, so this is what the cluster records: node
-            // attributes, or the history of a node. If another node is the DC, it plans without them.
+            // Requests are size-limited and the CIB is sent in parts, so this message holds node attributes
+            // or a node's history. If another node is the DC, it plans without them.
             Ok(bytes) if bytes.len() > MESSAGE_MAX => {
                 let text = format!(
                     "a message of {} bytes is not sent: the ring takes {MESSAGE_MAX} at most. Plans \
@@ -470,7 +468,7 @@ impl Node {
         self.waiting_replies.push_back((self.own_sent, id, response));
     }
 
-    /// Whether so many replies wait for the ring that further requests are refused.
+    /// Backpressure: whether too many replies are waiting for the ring to accept further requests.
     fn is_behind(&self) -> bool {
         self.waiting_replies.len() >= REPLIES_MAX
     }
@@ -519,16 +517,16 @@ impl Node {
             nodes: self.setup.nodes.values().cloned().collect(),
             speaker: speaker.or_else(|| Some(self.name().to_owned())),
             apart,
-            // Whoever comes without most of the previous view may have missed changes since.
+            // A transitional set without a majority of the previous view may have missed changes.
             was_quorate: before.quorate && 2 * ours.len() > before.members.len(),
         };
         self.attributes.handle(now, attributes);
-        // In this order, as the second tells the newcomers about operations that still apply.
+        // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
         self.fencer.handle(now, crm_fencer::Input::Newcomers(newcomers));
         self.fencer.handle(now, crm_fencer::Input::View(members));
     }
 
-    /// Reads a message. If it is one of this node's own, nobody has to wait for it any longer.
+    /// Decodes a message and, if this node sent it, counts it as delivered.
     fn hear(&mut self, delivered: &Delivered) -> (u8, Result<Message, postcard::Error>) {
         let (since, message) = Message::decode(&delivered.bytes);
         let is_awaited = message.as_ref().map_or(true, Message::is_awaited);
@@ -550,11 +548,11 @@ impl Node {
             Ok(Message::VotesOnly { view, nodes }) => {
                 self.told_who_votes(now, sender, view, &nodes);
             }
-            // It does not know yet that it only votes.
+            // The sender does not know yet that it is vote-only.
             _ if self.voters.contains(sender) => {}
             Ok(Message::Cib(message)) => {
                 self.store.handle(now, cib_store::Input::Delivered { sender, message });
-                // It may have recorded the last of the lost nodes as down.
+                // The message may have recorded the last lost node as down.
                 self.tell_synced(now);
             }
             Ok(Message::Attributes(message)) => {
@@ -628,7 +626,7 @@ impl Node {
         self.store.handle(now, cib_store::Input::Request { id, who, op, force, now_seconds });
     }
 
-    /// Passes on the output of the machines until there is no more.
+    /// Routes the machines' output until none is left.
     fn settle(&mut self, now: Instant) {
         loop {
             if self.ending {
@@ -655,7 +653,7 @@ impl Node {
                 self.reply(id, response);
             }
         }
-        // The rule of this crate: plan only from a CIB that contains all earlier writes.
+        // Invariant: plan only from a CIB that contains all earlier writes.
         if self.is_flushed()
             && let Some(plan) = self.plan_wanted.take()
         {
@@ -672,7 +670,7 @@ impl Node {
         self.own_undelivered == 0 && !self.cib_requests.values().any(writing)
     }
 
-    /// Passes the configuration to the machines that keep a part of it.
+    /// Passes the configuration to the machines that cache part of it.
     fn configure(&mut self, now: Instant) {
         self.config_seen = true;
         self.configured_until = None;
@@ -690,12 +688,12 @@ impl Node {
         let root = self.store.doc().root();
         self.alerts.configure(cib_model::alerts(root, at));
         let options = cib_model::cluster_options(root, at);
-        // The devices are up to date with them.
+        // The devices already reflect these options.
         self.watchdogs_changed(&options);
         self.set_options(now, &options);
     }
 
-    /// As [`Node::configure`], after this change.
+    /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         let root = self.store.doc().root();
         if cib_model::keeps_devices_and_alerts(patch.root(), root) {
@@ -710,11 +708,11 @@ impl Node {
         self.configure(now);
     }
 
-    /// The part of [`Node::configure`] that the cluster options are needed for.
+    /// The part of [`Node::configure`] that depends on the cluster options.
     fn set_options(&mut self, now: Instant, options: &cib_model::Options) {
         self.note_unconfirmed();
         let is_timed = cib_model::depends_on_time(self.store.doc().root());
-        // Frequent changes of something else must not put off what the rules decide.
+        // Frequent unrelated changes must not postpone rule evaluation.
         let until = self.configured_until.unwrap_or(now + RULES_EVERY);
         self.configured_until = is_timed.then_some(until);
         let of_controller = cib::controller_options(options);

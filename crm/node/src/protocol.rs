@@ -1,8 +1,8 @@
-//! The messages between nodes as bytes, for members of different releases.
+//! Versioned encoding of the messages between nodes.
 //!
-//! In front of each message is the first version of the protocol that has it. So a member knows
-//! whether all members of the view can read the message. If not, all of them ignore it: it was sent
-//! in an earlier view, and an older node has joined since.
+//! Each message is prefixed with the first protocol version that supports it, so a member can tell whether
+//! all members of the view can decode it. If not, all members ignore it: it was sent in an earlier view, and
+//! an older node has joined since.
 
 use membership_base::Guarantee;
 use postcard::Error;
@@ -11,7 +11,7 @@ use crate::Message;
 use crate::node::{BarrierMessage, PingMessage};
 
 impl Message {
-    /// The first version of the protocol with this kind of message, including what is in it.
+    /// The first protocol version that supports this message, including its contents.
     fn since(&self) -> u8 {
         match self {
             Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
@@ -22,7 +22,7 @@ impl Message {
         }
     }
 
-    /// Whether plans, and replies to tools, have to wait until the node has heard its own message.
+    /// Whether plans and replies to tools must wait until this message is delivered back to its sender.
     pub(crate) fn is_awaited(&self) -> bool {
         if let Message::Fencer(message) = self {
             return !message.is_optional();
@@ -48,7 +48,7 @@ impl Message {
         postcard::to_extend(self, vec![self.since()])
     }
 
-    /// The message, and the first version that has it.
+    /// Returns the message's minimum protocol version and the decoded message.
     pub(crate) fn decode(bytes: &[u8]) -> (u8, Result<Message, Error>) {
         match bytes.split_first() {
             Some((since, message)) => (*since, postcard::from_bytes(message)),

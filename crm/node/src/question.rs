@@ -1,13 +1,13 @@
-//! Questions that are answered from a copy of the CIB, outside of the machines.
+//! Queries that are evaluated against a copy of the CIB, outside the machines.
 //!
-//! How long a search of the CIB takes is up to whoever asks for it, and so is the cost of a change
-//! that is refused in the end. So the driver has questions answered on other threads, from
-//! [`Node::snapshot`] at the time when a question's turn comes. That snapshot contains everything
-//! that was acknowledged before the question was asked, and waiting questions hold no copies.
+//! The client controls the cost of a CIB search, and of a change that is ultimately rejected. The driver
+//! therefore evaluates queries on other threads, against the [`Node::snapshot`] taken when a query is
+//! dequeued. That snapshot contains everything acknowledged before the query was submitted, and queued
+//! queries hold no copies.
 //!
-//! A change by a user to whom access rules apply is first tried on the copy. If that fails, the
-//! user gets the error and no other member hears of the change. (A change that another node has
-//! acknowledged a moment ago may be missing, as it would be in a query.)
+//! A change by a user who is subject to ACLs is first applied to the copy as a dry run. If that fails, the
+//! user gets the error and the change is not broadcast. (As in a query, a change that another node has only
+//! just acknowledged may be missing.)
 //!
 //! [`Node::snapshot`]: crate::Node::snapshot
 
@@ -19,18 +19,18 @@ use crm_attributes::Dampening;
 
 use crate::visible::readable_part;
 
-/// A question from a tool.
+/// A query from a tool.
 pub struct Question {
     pub(crate) who: Who,
     pub(crate) asked: Asked,
 }
 
 pub(crate) enum Asked {
-    /// A query, or a change to be tried.
+    /// A CIB query, or the dry run of a change.
     Cib { operation: Operation, force: bool },
-    /// What the user may see of this answer.
+    /// Filter this response by the user's ACLs.
     PartOf(Response),
-    /// Whether the user may do this, which is not a change of the CIB itself.
+    /// Authorize a request that is not itself a CIB change.
     Act(Request),
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum Outcome {
         operation: Operation,
         force: bool,
     },
-    /// The user may do this.
+    /// The request is authorized.
     Act {
         who: Who,
         request: Request,
@@ -53,13 +53,13 @@ pub(crate) enum Outcome {
 }
 
 impl Question {
-    /// The name of the user who asks.
+    /// The name of the requesting user.
     pub fn user(&self) -> &str {
         &self.who.user
     }
 
-    /// Answers the question from a CIB. This takes at most a fraction of a second for a user to
-    /// whom access rules apply, and up to some seconds for others.
+    /// Evaluates the query against a CIB. Takes at most a fraction of a second for a user who is subject to
+    /// ACLs, and up to several seconds for others.
     pub fn answer(self, cib: &Doc) -> Answer {
         let Question { who, asked } = self;
         Answer(match asked {
@@ -88,13 +88,13 @@ impl Question {
     }
 }
 
-/// Whether access rules let a user do something that is not a change of the CIB itself: they have to
-/// let him write what it changes in the status.
+/// Whether the ACLs permit a request that is not itself a CIB change. The user needs write access to the
+/// parts of the status that it affects.
 fn may_act(cib: &Doc, who: &Who, request: &Request) -> bool {
     let may = |node: Option<&str>, part| acl::may_write_state(cib, who, node, part);
     match request {
         Request::UpdateAttributes(updates) => updates.iter().all(|update| {
-            // These belong to the attribute, on whatever node.
+            // These properties apply to the attribute on all nodes.
             let all = update.private || update.dampening != Dampening::Keep || update.set.is_some();
             may(Some(&*update.node).filter(|_| !all), StatePart::Attributes)
         }),
@@ -113,7 +113,7 @@ fn may_act(cib: &Doc, who: &Who, request: &Request) -> bool {
     }
 }
 
-/// Makes a change to a copy.
+/// Applies a change to a copy as a dry run.
 fn attempt(cib: &Doc, who: &Who, operation: &Operation) -> Result<(), StoreError> {
     let cx = Context {
         who,
@@ -126,7 +126,7 @@ fn attempt(cib: &Doc, who: &Who, operation: &Operation) -> Result<(), StoreError
     cib_store::apply(&mut cib.clone(), operation, &cx).map(|_| ())
 }
 
-/// An error of the store, as tools receive it.
+/// Converts a store error to a response.
 pub(crate) fn refusal(error: StoreError) -> Response {
     Response::Failed { code: error.exit_code(), reason: error.to_string() }
 }

@@ -1,10 +1,10 @@
-//! Leaves out of answers what a user may not see in the CIB.
+//! Filters responses by the user's ACLs.
 
 use cib_store::acl::AclView;
 use crm_api::{Response, exit};
 use crm_fencer::{Record, State};
 
-/// Removes from an answer what the user may not see.
+/// Removes the parts of a response that the user may not see.
 pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
     if matches!(view, AclView::All) {
         return response;
@@ -25,7 +25,7 @@ pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
         }
         Response::Readiness(mut all) => {
             all.retain(|readiness| view.sees_node(&readiness.node));
-            // They name devices and nodes, and quote their output.
+            // Problems name devices and nodes, and quote agent output.
             all.iter_mut().for_each(|readiness| readiness.problems.clear());
             Response::Readiness(all)
         }
@@ -35,7 +35,7 @@ pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
             let (dc, mut nodes) = (info.dc.clone().filter(seen), info.nodes.clone());
             nodes.retain(|(_, name, _)| seen(name));
             (info.dc, info.nodes) = (dc, nodes);
-            // The reasons name resources and nodes, and only the lock manager needs to know who was fenced.
+            // The reasons name resources and nodes, and only the lock manager needs the list of fenced nodes.
             info.detained.clear();
             info.waits_for = None;
             info.fenced.clear();
@@ -49,8 +49,7 @@ pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
     }
 }
 
-/// Removes the parts of a fencing history entry that are hidden from somebody who may see its
-/// target.
+/// Redacts a fencing history entry for a user who may see its target.
 fn hide_in(view: &AclView, record: &mut Record) {
     record.device = record.device.take().filter(|id| view.sees_resource(id));
     record.executor = record.executor.take().filter(|name| view.sees_node(name));

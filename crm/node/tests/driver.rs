@@ -1,4 +1,4 @@
-//! What becomes of effects that cannot be carried out.
+//! Handling of effects that fail.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crm_node::{
 };
 use membership_base::{Guarantee, NodeId};
 
-/// Refuses whatever can be refused.
+/// A driver whose fallible methods all fail.
 #[derive(Default)]
 struct Unable {
     called: Vec<&'static str>,

@@ -1,7 +1,7 @@
-//! Events of the machines, as alert agents learn them.
+//! Converts events of the machines into alerts.
 //!
-//! Every member reports nodes (remote ones as well), its links to other members, and fencing; an operation is
-//! reported by the node that carried it out, and a node attribute by the one that writes it to the CIB.
+//! Every member reports nodes (including remote nodes), its links to other members, and fencing. An operation
+//! is reported by the node that executed it, and a node attribute by the node that writes it to the CIB.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl Node {
         self.alerts.event(at_ms, event);
     }
 
-    /// The effects of the alerts; `false` if there are none.
+    /// Forwards the alert machine's effects; `false` if there are none.
     pub(super) fn alerts_effect(&mut self) -> bool {
         let Some(effect) = self.alerts.poll_effect() else { return false };
         self.effects.push_back(match effect {
@@ -35,12 +35,12 @@ impl Node {
         true
     }
 
-    /// If this is the DC, and an alert agent is called for what the cluster cannot repair on its own: the CIB
-    /// to look for that in, and the time. What is found there is an [`Input::Troubles`](crate::Input).
+    /// On the DC, if an alert agent is configured for problems that the cluster cannot repair, returns the
+    /// CIB and the time for checking them. Pass the result as [`Input::Troubles`](crate::Input).
     pub fn wants_troubles(&mut self, now: Instant) -> Option<(Arc<Doc>, Time)> {
         let dc = self.controller.dc();
         if dc.is_some_and(|dc| dc != self.setup.local) || !self.alerts.want_troubles() {
-            // What was reported once would not be reported when it happens again.
+            // Otherwise a recurrence of an already reported problem would be missed.
             self.alerts.forget_troubles();
             return None;
         }
@@ -48,7 +48,7 @@ impl Node {
         dc.map(|_| (self.snapshot(), time))
     }
 
-    /// The ring has this new membership, with the nodes that only vote.
+    /// Raises alerts for a new ring membership, including vote-only nodes.
     pub(super) fn alert_members(&mut self, now: Instant, view: &View) {
         let old = [&self.view.members[..], self.voters.present()].concat();
         let new = &view.members;
@@ -64,12 +64,12 @@ impl Node {
         events.iter().for_each(|event| self.alert(now, event));
     }
 
-    /// The name of a node, also of one that only votes.
+    /// The name of a node, including vote-only nodes.
     pub(super) fn name_of(&self, node: NodeId) -> Option<String> {
         self.setup.nodes.get(&node).or_else(|| self.voters.name(node)).cloned()
     }
 
-    /// A remote node has come up or is gone.
+    /// Raises an alert for a remote node that has come up or gone down.
     pub(super) fn alert_remote_node(&mut self, now: Instant, name: String, member: bool) {
         self.alert(now, &Event::Node { name, id: REMOTE_NODE_ID.to_owned(), member });
     }
@@ -103,7 +103,7 @@ impl Node {
         self.alert(now, &event);
     }
 
-    /// Nodes can no longer be fenced, or can again.
+    /// Raises an alert for a change of fence readiness.
     pub(super) fn alert_readiness(&mut self, now: Instant, verdict: &crm_fencer::Verdict) {
         let (nodes, ready) = (verdict.nodes.join(","), verdict.state != crm_fencer::Ready::No);
         self.alert(now, &Event::Readiness { nodes, ready, text: verdict.to_string() });
@@ -135,7 +135,7 @@ impl Node {
         self.alert(now, &event);
     }
 
-    /// These attributes are about to be written. Some may be written again without a change.
+    /// Raises alerts for attributes that are about to be written. Some may be rewritten unchanged.
     pub(super) fn alert_attributes(&mut self, now: Instant, written: &[Written]) {
         if !self.alerts.want_attributes() {
             return;

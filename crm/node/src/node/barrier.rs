@@ -1,15 +1,15 @@
 //! The barrier behind [`crm_api::Request::AwaitIdle`].
 //!
-//! The node that a tool asks starts a round with a probe. The total order puts the probe after every
-//! change of the CIB or of a node attribute that was acknowledged before, so its position stands for
-//! the CIB version that the DC must have seen. Each member answers once its own reactions to earlier
-//! messages have been delivered. The DC answers last, once it is idle as well.
+//! The node that receives the request starts a round with a probe. The total order puts the probe after every
+//! previously acknowledged change of the CIB or of a node attribute, so its position identifies the CIB
+//! version that the DC must have seen. Each member answers once its own reactions to earlier messages have
+//! been delivered. The DC answers last, once it is idle as well.
 //!
-//! A member may react to an order after it has answered. So a round only releases its waiters if no
-//! controller message was delivered during it; otherwise another round follows. A new view cancels
+//! A member may react to a controller request after it has answered. A round therefore releases its waiters
+//! only if no controller message was delivered during it; otherwise another round follows. A new view cancels
 //! all rounds, and the nodes that have waiters start new ones.
 //!
-//! A node has one round at a time, however many tools wait.
+//! A node runs one round at a time, regardless of the number of waiters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use crate::Message;
 
-/// How many requests may wait on one node; further ones are refused.
+/// Maximum number of waiting requests per node; further ones are rejected.
 const WAITERS_MAX: usize = 1024;
 
-/// The messages of a round. They are ignored in any other view than the one that they name.
+/// The messages of a round. They are valid only in the view that they name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BarrierMessage {
     /// Starts a round of the sender.
@@ -34,7 +34,7 @@ pub(crate) enum BarrierMessage {
 }
 
 impl BarrierMessage {
-    /// The first version of the protocol between nodes that has these messages.
+    /// The first version of the node protocol that supports these messages.
     pub(crate) const SINCE: u8 = 12;
 }
 

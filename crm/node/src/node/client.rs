@@ -1,4 +1,4 @@
-//! Requests of tools to a node.
+//! Handles client requests.
 
 use cib_store::{Who, acl};
 use crm_api::{EventKind, Info, Request, Response, exit};
@@ -11,8 +11,7 @@ use crate::{Effect, Message, REQUEST_MAX};
 
 impl Node {
     pub(super) fn client(&mut self, now: Instant, id: u64, who: Who, request: Request) {
-        // A message that is too large for the ring is refused here, before anybody waits for its
-        // delivery.
+        // Reject a request that is too large for the ring before anything waits for its delivery.
         let size = postcard::to_extend(&request, Vec::new()).map_or(usize::MAX, |b| b.len());
         if size > REQUEST_MAX {
             let reason = format!(
@@ -53,22 +52,22 @@ impl Node {
         self.permitted(now, id, who, request);
     }
 
-    /// Whether access rules apply to a user, so that there may be something to hide.
+    /// Whether ACLs apply to a user, so that responses may need filtering.
     pub fn restricts(&self, who: &Who) -> bool {
         acl::required(who) && acl::enabled(self.cib())
     }
 
-    /// What a subscriber may know of an event; `None` for nothing.
+    /// Filters an event for a subscriber; `None` if it is hidden entirely.
     pub fn visible_event(&self, who: &Who, event: &EventKind) -> Option<EventKind> {
         match event {
             _ if !self.restricts(who) => Some(event.clone()),
-            // Who wants to know more reads the CIB, as far as that is allowed.
+            // For details, the subscriber reads the CIB, subject to its ACLs.
             EventKind::CibChanged(_) => Some(EventKind::CibChanged(None)),
             _ => None,
         }
     }
 
-    /// A question has been answered.
+    /// Handles the result of a query.
     pub(super) fn answered(&mut self, now: Instant, id: u64, answer: Answer) {
         match answer.0 {
             Outcome::Reply(response) => self.reply(id, response),
@@ -79,7 +78,7 @@ impl Node {
         }
     }
 
-    /// Sends somebody the part of `response` that he may see.
+    /// Sends the part of `response` that the user may see.
     pub(super) fn show(&mut self, id: u64, who: Who, response: Response) {
         if self.restricts(&who) {
             let question = Question { who, asked: Asked::PartOf(response) };
@@ -215,8 +214,8 @@ impl Node {
         }
     }
 
-    /// Replaces the node names in a request with those that the machines use. As in Pacemaker, their case
-    /// does not matter, and a request about attributes means this node if it names none or `localhost`.
+    /// Canonicalizes the node names in a request. As in Pacemaker, names are case-insensitive, and an
+    /// attribute request with no node or `localhost` refers to this node.
     fn with_known_names(&self, mut request: Request) -> Request {
         let (nodes, may_be_local): (Vec<&mut String>, bool) = match &mut request {
             Request::UpdateAttributes(updates) => {
@@ -259,7 +258,7 @@ impl Node {
         names.find(|name| name.eq_ignore_ascii_case(node))
     }
 
-    /// Whether the cluster could be waiting for a fence of this node, which may no longer be configured.
+    /// Whether the cluster could be waiting to fence this node, which may no longer be configured.
     fn may_need_fencing(&self, node: &str) -> bool {
         let root = self.cib().root();
         self.knows(node)
@@ -304,7 +303,7 @@ impl Node {
         let remotes = self.controller.remote_nodes().filter(|(name, _)| is_meant(name));
         let remotes = remotes.map(|(name, router)| (router, name.clone(), Some(name.clone())));
         let mut targets: Vec<(NodeId, String, Option<String>)> = members.chain(remotes).collect();
-        // No member speaks for a remote node that was shut down, but the DC hears of this as well.
+        // A remote node that was shut down has no connection host, but the DC also receives this message.
         if let (Some(name), Some(resource)) = (&node, &resource)
             && targets.is_empty()
             && self.is_locked_to(name, resource)
@@ -313,7 +312,7 @@ impl Node {
         }
         if targets.is_empty() {
             let name = node.unwrap_or_default();
-            // What it has recorded is needed until somebody can look.
+            // Keep the node's history until the node can be probed again.
             let reason = match self.knows(&name) {
                 true => format!("no node is connected to remote node {name}"),
                 false => format!("node {name} is not known"),
@@ -327,8 +326,8 @@ impl Node {
                 let (node, prefix) = (name.clone(), format!("{prefix}{suffix}"));
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
-            // For a node that was shut down this releases the resource from it (`shutdown-lock`),
-            // so the node has to be named.
+            // For a node that was shut down, this releases the resource's `shutdown-lock`, so the node must
+            // be named explicitly.
             if node.is_some() || self.view.members.contains(&to) {
                 self.send(Message::Controller(crm_controller::Message::Forget {
                     to,
@@ -408,8 +407,8 @@ fn reads(request: &Request) -> bool {
     )
 }
 
-/// Who may make such a request, if `who` may not and no access rule can permit it: it concerns the
-/// daemon or the ring rather than what the cluster manages.
+/// If `who` lacks the privilege for this request, returns who may make it. Applies to requests about the
+/// daemon or the ring, which ACLs cannot permit.
 fn reserved_for(who: &Who, request: &Request) -> Option<&'static str> {
     match request {
         Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. } => {

@@ -1,7 +1,7 @@
-//! Edits of `<status>` by tools, which the machines take over instead of undoing them.
+//! Adopts edits of `<status>` by tools instead of reverting them.
 //!
-//! `pcs stonith update-scsi-devices` patches the digests in a device's history and in node attributes,
-//! so that changed parameters cause no restart.
+//! `pcs stonith update-scsi-devices` patches the digests in a device's history and in node attributes, so
+//! that changed parameters cause no restart.
 
 use cib_model::write::attribute_id;
 use cib_model::{AttributeEdit, RecordedNode};
@@ -14,7 +14,7 @@ use super::Node;
 use crate::Message;
 
 impl Node {
-    /// Has the controller compare the histories that it keeps with those in the CIB.
+    /// Makes the controller reconcile its histories with those in the CIB.
     pub(super) fn adopt_history_edits(&mut self, now: Instant) {
         let local = self.setup.local.to_string();
         let histories = RecordedNode::all(self.cib().root()).filter_map(|state| {

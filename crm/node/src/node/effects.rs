@@ -1,4 +1,4 @@
-//! Passes the effects of each machine on to the others, or to the outside world.
+//! Routes each machine's effects to the other machines or to the driver.
 
 use cib_model::write::Update;
 use cib_store::disk::Save;
@@ -13,8 +13,8 @@ use super::{Asker, Node};
 use crate::question::refusal;
 use crate::{Effect, Exit, Message, cib, history};
 
-/// How much later one of two nodes that have lost each other has the other one fenced, unless the
-/// configuration has delays of its own. An agent needs some seconds until the power is off.
+/// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own
+/// delays. An agent needs a few seconds to cut the power.
 const YIELD_MS: u64 = 5000;
 
 impl Node {
@@ -22,7 +22,7 @@ impl Node {
         match effect {
             cib_store::Effect::Broadcast(message) => self.send(Message::Cib(message)),
             cib_store::Effect::Persist { save, version } => {
-                // All resources are looked at, which would be too much for each change.
+                // This scans all resources, which is too expensive for every change.
                 if matches!(save, Save::Whole(_)) {
                     self.warn_of_unsupported();
                 }
@@ -33,7 +33,7 @@ impl Node {
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
                 }
                 Some(Asker::Machine { name, .. }) => {
-                    // Whatever is still true is written again in the new view.
+                    // Anything still valid is written again in the new view.
                     let refused = |e: &StoreError| e.kind != ErrorKind::Overtaken;
                     if let Some(error) = result.err().filter(refused) {
                         let text = format!("the {name}'s change of the CIB was refused: {error}");
@@ -51,13 +51,12 @@ impl Node {
                 } else if config_changed {
                     self.reconfigure(now, &patch);
                 }
-                // Attributes taken over from another member are announced again after the
-                // comparison.
+                // Attributes adopted from another member are announced again after the comparison.
                 let internal = asked.as_ref().is_none_or(|asked| asked.who.internal);
                 let (cib, nodes) = (self.store.doc().root(), &self.setup.nodes);
                 let mut change = cib::classify(patch.root(), cib, nodes, config_changed, internal);
                 change.kept_changed |= config_changed && !internal && self.lists_voters();
-                // The DC reads the devices again with each plan, but the other members make none.
+                // The DC re-reads the devices with each plan, but other members do not plan.
                 if change.attributes && self.devices_have_rules {
                     self.configure(now);
                 }
@@ -96,8 +95,8 @@ impl Node {
                 self.forget_removed(now);
                 self.configure(now);
                 self.warn_of_unsupported();
-                // Where others could have quorum as well, a node that was back only briefly is
-                // fenced like any other lost node: until then no change is acknowledged.
+                // If another partition could also have quorum, a node that rejoined only briefly is fenced
+                // like any other lost node. No change is acknowledged until then.
                 let contested = self.view.quorate && !self.view.exclusive;
                 let rivals = if contested { self.store.rivals() } else { Vec::new() };
                 let seen = cib::seen_nodes(self.store.doc().root(), &rivals);
@@ -128,7 +127,7 @@ impl Node {
         }
     }
 
-    /// The same node on a host with this system UUID, by which the others recognize its BMC.
+    /// Sets the host's system UUID, by which peers identify its BMC.
     #[must_use]
     pub fn with_system_uuid(mut self, uuid: &str) -> Node {
         self.fencer.set_system_uuid(uuid);
@@ -239,7 +238,7 @@ impl Node {
             crm_executor::Effect::Kill { run } => {
                 self.effects.push_back(Effect::KillAgent { run });
             }
-            // Requested only while this node ends, which handles the result itself.
+            // Only occurs during an emergency stop, which handles the result itself.
             crm_executor::Effect::AllStopped { .. } => {}
             crm_executor::Effect::Unchanged(_) => {}
             crm_executor::Effect::Retired(report) => {
@@ -335,7 +334,7 @@ impl Node {
         }
     }
 
-    /// Whether the configuration says which of two nodes is fenced first if they lose each other.
+    /// Whether the configuration determines which node wins a two-node fence race.
     fn configured_delays(&self, now: Instant) -> bool {
         let options = cib_model::cluster_options(self.cib().root(), self.local_time(now));
         options.raw("priority-fencing-delay").is_some() || self.fencer.configuration().has_delays()

@@ -1,9 +1,8 @@
-//! How a node ends that the others believe to be down, or that cannot hold the common CIB.
+//! Emergency stop of a node that its peers consider down, or that cannot hold the shared CIB.
 //!
-//! It leaves the ring immediately: the others fence it, or have already done so, and recover its
-//! resources. They must not keep running here, so all of them are stopped with the parameters of
-//! their start. The daemon then exits and is not restarted automatically: an operator has to look
-//! into the reason.
+//! The node leaves the ring immediately; its peers fence it, or have already done so, and recover its
+//! resources. These must not keep running here, so all are stopped with their start parameters. The daemon
+//! then exits and is not restarted automatically: an operator must investigate.
 
 use crm_api::exit;
 use crm_controller::Level;
@@ -15,7 +14,7 @@ use crate::question::{Answer, Outcome};
 use crate::{Effect, Exit, Input};
 
 impl Node {
-    /// Starts the process, for this reason.
+    /// Begins the emergency stop.
     pub(super) fn end(&mut self, now: Instant, reason: &str) {
         if std::mem::replace(&mut self.ending, true) {
             return;
@@ -23,7 +22,7 @@ impl Node {
         let text = format!("{reason}: leaving the cluster at once, and stopping what runs here");
         self.effects.push_back(Effect::Log(Level::Error, text));
         self.effects.push_back(Effect::LeaveRing);
-        // What runs on remote nodes goes on: the others connect to them, and know of all of it.
+        // Resources on remote nodes keep running: the other members track them and take over the connections.
         self.remotes = Remotes::default();
         let added = vec![
             ("CRM_meta_on_node".to_owned(), self.name().to_owned()),
@@ -32,8 +31,8 @@ impl Node {
         self.executor.handle(now, crm_executor::Input::StopAll { added });
     }
 
-    /// A node that cannot store changes must not go on as if it could. But its resources are fine,
-    /// so it leaves in an orderly way.
+    /// A node that cannot persist changes must not continue. Its resources are healthy, so it leaves
+    /// gracefully.
     pub(super) fn cannot_write(&mut self, now: Instant, reason: &str) {
         if std::mem::replace(&mut self.disk_failed, true) {
             return;
@@ -46,7 +45,7 @@ impl Node {
         self.controller.handle(now, crm_controller::Input::Shutdown);
     }
 
-    /// From now on only the agents matter.
+    /// Handles input during the emergency stop, when only agent results matter.
     pub(super) fn handle_ending(&mut self, now: Instant, input: Input) {
         match input {
             Input::AgentFinished { run, outcome } => {
@@ -69,7 +68,7 @@ impl Node {
         while let Some(effect) = self.executor.poll_effect() {
             match effect {
                 E::AllStopped { left } => self.ended(left),
-                // No plan uses these results any more, but somebody may have to clean up.
+                // No plan uses these results any more, but an operator may need them to clean up.
                 E::Report(report) if report.outcome.code != crm_executor::code::OK => {
                     let crm_executor::Operation { action, resource, .. } = report.operation;
                     let crm_executor::Outcome { code, reason, .. } = report.outcome;

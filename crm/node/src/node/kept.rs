@@ -1,7 +1,7 @@
-//! The node's own transient attributes outlive a crash of its daemon, as its resources do.
+//! Preserves the node's own transient attributes across a daemon crash, which its resources also survive.
 //!
-//! Without them the next plan would lack promotion scores, ping results, fail counts and the record of the unfencing,
-//! and would stop or move healthy resources.
+//! Without them the next plan would lack promotion scores, ping results, fail counts and the unfencing
+//! record, and would stop or move healthy resources.
 
 use crm_attributes::{Message, Update};
 
@@ -9,10 +9,10 @@ use super::Node;
 use crate::Effect;
 
 impl Node {
-    /// The same node after a crash of its daemon, with the values of that daemon's last [`Effect::KeepAttributes`].
+    /// Restores the values of the crashed daemon's last [`Effect::KeepAttributes`].
     #[must_use]
     pub fn with_attributes(mut self, mut kept: Vec<Update>) -> Node {
-        // A request to shut down was meant for that daemon.
+        // A shutdown request applied only to the previous daemon.
         kept.retain(|update| update.name != "shutdown");
         self.attributes.restore(kept);
         self
@@ -22,7 +22,7 @@ impl Node {
         match message {
             Message::Update(updates) => updates.iter().any(|update| update.node == self.name()),
             Message::Clear { node, .. } => node == self.name(),
-            // Changes are applied again once all of these have arrived.
+            // Changes are reapplied once all `Own` messages have arrived.
             Message::Own { .. } => true,
         }
     }

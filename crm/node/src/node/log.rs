@@ -1,8 +1,8 @@
-//! What all members have logged in some time, for a tool.
+//! Collects the log messages of all members in a time range for a tool.
 //!
-//! Each driver has the latest lines of its log in memory. A question goes to all members over the ring, and each
-//! tells a limited part of what it has. Nothing else depends on that: a member that does not answer in time is
-//! named, such as one that is stuck or of an older release.
+//! Each driver keeps its most recent log lines in memory. A query is broadcast over the ring, and each member
+//! replies with a bounded excerpt. Nothing else depends on the replies: a member that does not reply in time,
+//! because it is stuck or runs an older release, is listed as missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,27 +15,27 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use crate::{Effect, Message};
 
-/// How long the members have to answer. The answers are kept until then, for tools that ask the same.
+/// Timeout for the members' replies. Replies are cached until then for identical requests.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// How many questions this node asks in that time. The answers are large, and must not hold up what the
-/// cluster needs the ring for, no matter how often a tool asks.
+/// Rate limit: maximum number of queries per `ANSWER_TIME`. Replies are large and must not delay the
+/// cluster's own ring traffic.
 const ASKED_MAX: usize = 8;
 
-/// From when to when, in milliseconds since the epoch.
+/// Time range in milliseconds since the epoch.
 pub(super) type Span = (u64, u64);
 
-/// The messages between members about their logs.
+/// Log query messages between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum LogMessage {
-    /// All members are to tell what they have logged.
+    /// Requests the log of every member.
     Ask(Span),
-    /// What the sender has logged.
+    /// The sender's log.
     Tell(Span, NodeLog),
 }
 
-/// A question, and the answers so far.
+/// A query and the replies received so far.
 pub(super) struct Asked {
-    /// The tools that wait for them.
+    /// The waiting clients.
     clients: Vec<u64>,
     until: Instant,
     told: BTreeMap<NodeId, NodeLog>,
@@ -54,7 +54,7 @@ impl Node {
         }
         let until = now + ANSWER_TIME;
         self.asked_logs.insert(span, Asked { clients: vec![client], until, told: BTreeMap::new() });
-        // This node's own lines are there even if the ring is not.
+        // The local log is available even without a ring.
         self.effects.push_back(Effect::ReadLog { asker: self.setup.local, span });
         self.send(Message::Log(LogMessage::Ask(span)));
     }
@@ -69,7 +69,7 @@ impl Node {
         }
     }
 
-    /// [`Effect::ReadLog`] has been carried out.
+    /// Handles the result of [`Effect::ReadLog`].
     pub(super) fn log_read(&mut self, asker: NodeId, span: Span, log: NodeLog) {
         let log = NodeLog { node: self.name().to_owned(), ..log };
         match asker == self.setup.local {
@@ -107,7 +107,7 @@ impl Node {
         }
     }
 
-    /// Replies to the tools that wait.
+    /// Replies to the waiting clients.
     fn show_logs(&mut self, span: Span) {
         let Some(asked) = self.asked_logs.get_mut(&span) else { return };
         let clients = std::mem::take(&mut asked.clients);

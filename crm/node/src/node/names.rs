@@ -1,9 +1,9 @@
-//! The names of nodes for which `corosync.conf` has only addresses.
+//! Names of nodes that have only addresses in `corosync.conf`.
 //!
-//! Such a node is called by its host name, as in Pacemaker, and only its host knows that. So in
-//! each new view these members tell their names before anything else. Until all of them have, the
-//! view and what is delivered after it have to wait: the machines of all members know a node by
-//! the same name from the beginning. A node that is absent has the name that the CIB has for it.
+//! As in Pacemaker, such a node is named after its host name, which only that host knows. These members
+//! therefore announce their names first in each new view. The view and subsequent deliveries are held until
+//! all have done so, so that all members use the same name for a node from the start. An absent node keeps
+//! its name from the CIB.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,26 +13,26 @@ use membership_base::{Delivered, Instant, NodeId, View};
 use super::Node;
 use crate::{Input, Message};
 
-/// How much may wait for names. Members that take longer are called by their addresses. As all
-/// members get the same messages, all of them give up at the same point.
+/// Maximum number of inputs held while waiting for names. Members that take longer are named by address. All
+/// members receive the same messages, so all stop waiting at the same point.
 const HELD_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(super) struct Names {
     /// The nodes without a configured name, with their addresses.
     unnamed: BTreeMap<NodeId, String>,
-    /// What nodes have said, this node and members of the view.
+    /// Names announced by this node and the members of the view.
     told: BTreeMap<NodeId, String>,
-    /// Members that have yet to tell their names.
+    /// Members that have not announced their names yet.
     awaited: BTreeSet<NodeId>,
-    /// The view, and what has been delivered since, while names are awaited.
+    /// The view and subsequent deliveries, held until all names are known.
     held: VecDeque<Input>,
     /// The id and the members of the latest view.
     view: (u64, Vec<NodeId>),
 }
 
 impl Names {
-    /// The names of all nodes at the start of the node `local`.
+    /// Determines the initial names of all nodes when `local` starts.
     pub(super) fn new(
         local: NodeId,
         nodes: &mut BTreeMap<NodeId, String>,
@@ -46,8 +46,8 @@ impl Names {
         names
     }
 
-    /// The names of all `nodes`. If several have the same one, the configured node has it, or else
-    /// the member with the lowest id; the others are called by their addresses.
+    /// The names of all `nodes`. A duplicate name goes to the node configured with it, or else to the member
+    /// with the lowest id; the others are named by address.
     fn of(&self, nodes: &BTreeMap<NodeId, String>, cib: Element<'_>) -> BTreeMap<NodeId, String> {
         let mut names = nodes.clone();
         names.retain(|id, _| !self.unnamed.contains_key(id));
@@ -78,12 +78,12 @@ impl Node {
         !self.names.held.is_empty()
     }
 
-    /// Gives an input back if it does not have to wait for names.
+    /// Returns the input, unless it must be held until all names are known.
     pub(super) fn when_named(&mut self, now: Instant, input: Input) -> Option<Input> {
         let local = self.setup.local;
         match input {
             Input::View(view) if !self.names.is_latest(&view) => {
-                // Who has left can no longer tell its name.
+                // A member that has left will never announce its name.
                 self.release(now);
                 let names = &mut self.names;
                 names.view = (view.id, view.members.clone());
@@ -119,7 +119,7 @@ impl Node {
         }
     }
 
-    /// Handles what has waited for names.
+    /// Processes the held inputs.
     fn release(&mut self, now: Instant) {
         let held = std::mem::take(&mut self.names.held);
         if held.is_empty() {
@@ -133,13 +133,13 @@ impl Node {
         }
     }
 
-    /// A member has told its name.
+    /// Records a member's announced name.
     pub(super) fn named(&mut self, now: Instant, member: NodeId, name: String) {
         self.names.told.insert(member, name);
         self.rename(now);
     }
 
-    /// Uses the names that are known by now.
+    /// Applies the names known so far.
     pub(super) fn rename(&mut self, now: Instant) {
         let nodes = self.names.of(&self.setup.nodes, self.cib().root());
         if nodes != self.setup.nodes {
@@ -147,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Nodes were added or removed, or `corosync.conf` has changed otherwise.
+    /// Applies a changed `corosync.conf`, such as added or removed nodes.
     pub(super) fn configure_nodes(
         &mut self,
         now: Instant,

@@ -1,7 +1,7 @@
-//! Keeps the attributes that the driver derives from the host's network equal to what it has found.
+//! Reconciles node attributes with the driver's observations of the host's network.
 //!
-//! They are compared rather than sent once: a daemon that follows a crash inherits outdated values, and
-//! the cluster removes a node's attributes on several occasions.
+//! They are compared rather than sent once, because a daemon inherits stale values after a crash, and the
+//! cluster clears a node's attributes on several occasions.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::Observed;
 #[derive(Default)]
 pub(super) struct Observations {
     observed: Vec<Observed>,
-    /// Whether the attributes may differ from them.
+    /// Whether the attributes may differ from the observations.
     pub(super) is_stale: bool,
     /// The number of this node's last message with updates. The table lacks them until it is delivered.
     sent: u64,

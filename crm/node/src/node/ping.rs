@@ -1,11 +1,11 @@
 //! The round trip behind [`crm_api::Request::Ping`].
 //!
-//! Scripts take an answer as proof that a node is alive, so it only counts if the node sent it in reply to
-//! a question that was broadcast after the request arrived. There is one open question per member, however
-//! many tools wait. A new view fails all requests, and the tools repeat them.
+//! Scripts take a reply as proof that a node is alive, so a reply counts only if its ping was broadcast after
+//! the request arrived. At most one ping per member is in flight, regardless of the number of waiters. A new
+//! view fails all requests, and the tools retry.
 //!
-//! Members of release 0.1.0 do not know these messages. They are asked for an empty part of their log
-//! instead, which proves the same but does not tell their state.
+//! Members of release 0.1.0 do not support these messages. They are sent a log query with an empty range
+//! instead, which proves liveness but does not report their state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use super::Node;
 use super::log::{LogMessage, Span};
 use crate::Message;
 
-/// How many requests may wait on one node; further ones are refused.
+/// Maximum number of waiting requests per node; further ones are rejected.
 const WAITERS_MAX: usize = 1024;
 
-/// Identifies a question in the cluster.
+/// Identifies a ping in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PingId {
     view: u64,
@@ -32,13 +32,12 @@ pub(crate) struct PingId {
 }
 
 impl PingId {
-    /// A time span that is unique to this question, and empty because it ends before it starts.
+    /// A time range that is unique to this ping, and empty because it ends before it starts.
     fn as_span(self) -> Span {
         (1 << 63 | u64::from(self.number) << 32 | u64::from(self.asker.0), self.view)
     }
 }
 
-/// The question and its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum PingMessage {
     Ask { id: PingId, to: NodeId },
@@ -46,7 +45,7 @@ pub(crate) enum PingMessage {
 }
 
 impl PingMessage {
-    /// The first version of the protocol between nodes that has these messages.
+    /// The first version of the node protocol that supports these messages.
     pub(crate) const SINCE: u8 = 12;
 }
 
@@ -54,7 +53,7 @@ impl PingMessage {
 #[derive(Default)]
 pub(super) struct Pings {
     waiters: Vec<Waiter>,
-    /// The open question to each member.
+    /// The in-flight ping to each member.
     open: BTreeMap<NodeId, PingId>,
     count: u32,
 }
@@ -65,7 +64,7 @@ struct Waiter {
     node: NodeId,
     name: String,
     until: Instant,
-    /// The open question was sent after the request arrived.
+    /// The in-flight ping was sent after the request arrived.
     asked: bool,
 }
 
@@ -97,7 +96,7 @@ impl Node {
         self.ask_if_due(node);
     }
 
-    /// A DC that still has changes to write or results to hear of is about to plan again.
+    /// A DC with outstanding writes or results is about to plan again.
     fn reported_state(&self) -> String {
         let phase = match self.controller.phase() {
             Phase::DcIdle if !self.is_flushed() || !self.controller.is_idle() => Phase::DcPlanning,
@@ -133,7 +132,7 @@ impl Node {
         }
     }
 
-    /// A member has sent a part of its log, which may be the answer of an older release.
+    /// Handles a member's log reply, which may be an older release's answer to a ping.
     pub(super) fn ping_echoed(&mut self, sender: NodeId, message: &LogMessage) {
         if let LogMessage::Tell(span, _) = message
             && self.pings.open.get(&sender).is_some_and(|id| id.as_span() == *span)

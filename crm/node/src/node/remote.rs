@@ -1,6 +1,6 @@
-//! The remote nodes that this node is connected to: each has an executor here, so queues, repeated
-//! monitors and time-outs are the same as for the node's own resources. Only the single call of an
-//! agent goes over the connection. So nothing is lost that matters if that breaks.
+//! The remote nodes that this node is connected to. Each has a local executor, so queues, recurring monitors
+//! and timeouts work as for local resources. Only individual agent calls cross the connection, so a
+//! disconnect loses no important state.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(super) struct Remotes(BTreeMap<String, Remote>);
 
 #[derive(Default)]
 struct Remote {
-    /// It stays when the connection ends, so that the numbers of its runs are not used again.
+    /// Outlives the connection, so that run ids are not reused.
     executor: Executor,
     connected: bool,
 }
@@ -58,7 +58,7 @@ impl Remotes {
 }
 
 impl Node {
-    /// What the driver reports about remote nodes.
+    /// Handles the driver's inputs about remote nodes.
     pub(super) fn remote_input(&mut self, now: Instant, input: Input) {
         match input {
             Input::RemoteFinished { node, run, outcome } => {
@@ -83,7 +83,7 @@ impl Node {
         }
     }
 
-    /// What an executor for a remote node wants to be done.
+    /// Handles an effect of a remote node's executor.
     pub(super) fn remote_effect(
         &mut self,
         now: Instant,
@@ -92,7 +92,7 @@ impl Node {
     ) {
         use crm_executor::Effect as E;
         match effect {
-            // All members know what it is started with: they have followed the order.
+            // All members already know the start parameters from the request.
             E::Run { run, operation, .. } => {
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
@@ -106,12 +106,12 @@ impl Node {
                 let cancelled = crm_controller::Input::RemoteCancelled { node, operation, tag };
                 self.controller.handle(now, cancelled);
             }
-            // A node that ends leaves remote nodes to the others.
+            // During an emergency stop, remote nodes are left to the other members.
             E::AllStopped { .. } | E::Keep { .. } | E::Unchanged(_) => {}
         }
     }
 
-    /// What the controller wants to be done about remote nodes.
+    /// Handles the controller's effects that concern remote nodes.
     pub(super) fn remote_order(&mut self, now: Instant, effect: crm_controller::Effect) {
         use crm_controller::Effect as E;
         match effect {
@@ -126,8 +126,8 @@ impl Node {
         }
     }
 
-    /// The connection to a remote node may have moved here: the controller needs what the former
-    /// member has recorded, which is part of the CIB by now.
+    /// A remote connection may have moved here. Passes the controller the history that the previous
+    /// connection host recorded, which is in the CIB by now.
     pub(super) fn pass_on_remote_history(&mut self, now: Instant, report: &Report) {
         let operation = &report.operation;
         if operation.action != "migrate_from" || !operation.agent.is_remote_connection() {
@@ -138,13 +138,13 @@ impl Node {
         self.controller.handle(now, crm_controller::Input::RemoteHistory { node, resources });
     }
 
-    /// Whether a resource waits for this remote node, which was shut down (`shutdown-lock`).
+    /// Whether a resource is locked to this remote node, which was shut down (`shutdown-lock`).
     pub(super) fn is_locked_to(&self, node: &str, resource: &str) -> bool {
         let since = self.remote_history(node).get(resource).and_then(|record| record.shutdown_lock);
         since.is_some_and(|since| since > 0)
     }
 
-    /// What the CIB has about the resources of a remote node.
+    /// The resource history of a remote node, from the CIB.
     fn remote_history(&self, node: &str) -> BTreeMap<String, ResourceRecord> {
         let is_it = |state: &RecordedNode<'_>| state.is_remote() && state.id() == Some(node);
         let state = RecordedNode::all(self.cib().root()).find(is_it);

@@ -1,9 +1,9 @@
 //! Nodes that are removed from `corosync.conf`.
 //!
-//! Our own ring refuses to remove a node that may run resources. But the node may be lost at that very
-//! moment, and Corosync refuses nothing. If the machines forgot such a node, nobody would fence it, and its
-//! resources would start elsewhere as well. So they know it until it has left in good order or was fenced.
-//! The same goes for a node that only votes from now on.
+//! Our own ring refuses to remove a node that may run resources. However, the removal can race with the loss
+//! of the node, and Corosync has no such check. If the machines forgot such a node, it would not be fenced,
+//! and its resources would run twice. It is therefore tracked until it has left gracefully or was fenced. The
+//! same applies to a node that is converted to vote-only.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::Node;
 use crate::cib;
 
 impl Node {
-    /// Adds the other nodes that are known so far to those that are configured now.
+    /// Adds the previously known nodes to the newly configured ones.
     pub(super) fn keep_removed(&mut self, nodes: &mut BTreeMap<NodeId, String>) {
         let mut removed = self.setup.nodes.clone();
         removed.retain(|id, _| *id != self.setup.local && !nodes.contains_key(id));
@@ -45,8 +45,8 @@ impl Node {
         {
             return true;
         }
-        // Nobody has seen it since the whole cluster was started: plans have it fenced, unless an operator
-        // has removed it from the CIB.
+        // The node has not been seen since the cluster started. Plans fence it, unless an operator has
+        // removed it from the CIB.
         let (root, id) = (self.cib().root(), node.to_string());
         let options = cib_model::cluster_options(root, self.local_time(now));
         options.flag("fencing-enabled")

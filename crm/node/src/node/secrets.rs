@@ -1,14 +1,11 @@
-//! Changes of secrets: broadcast to all members, and acknowledged once each of them has stored its
-//! copy. Members that come together also exchange what they have, so that one that was away gets
-//! all values.
+//! Replication of secrets. A change is broadcast, and acknowledged once every member has stored it.
 //!
-//! Members that come together say which secrets they have, with their timestamps, and one that has the
-//! newest value broadcasts it. A member greets the others only once it has received what it lacks,
-//! and nothing is started before all have greeted.
+//! When members merge, each reports its secrets with their timestamps, and a member with the newest value
+//! broadcasts it. A member sends its join message only after receiving the values that it lacks, and nothing
+//! is started before all members have sent theirs.
 //!
-//! Which value is the newest depends on the order of the ring, not on the members' clocks: when a
-//! change is delivered, it gets a timestamp later than that of every change before it that the
-//! members know.
+//! The ring's order, not the members' clocks, determines the newest value: on delivery, a change gets a
+//! timestamp later than that of every earlier change known to the members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,8 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use crate::{Effect, Message, SecretErrand};
 
-/// How long a member waits for its own disk to tell which values it has, and for values that another one
-/// has but does not send.
+/// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
 
 /// The messages between members about secrets.
@@ -36,7 +32,7 @@ pub(crate) enum SecretMessage {
     Keep {
         /// The sender's number for the change.
         number: u64,
-        /// When it was requested, by the sender's clock, in milliseconds since the epoch.
+        /// Request time by the sender's clock, in milliseconds since the epoch.
         at_ms: u64,
         change: Change,
     },
@@ -45,7 +41,7 @@ pub(crate) enum SecretMessage {
         /// The node that sent the change.
         asker: NodeId,
         number: u64,
-        /// Why the value could not be stored, if it could not.
+        /// The error, if the value could not be stored.
         error: Option<String>,
     },
     /// Which of the secrets named in the CIB the sender has, and their timestamps.
@@ -54,23 +50,23 @@ pub(crate) enum SecretMessage {
     Fill { at_ms: u64, change: Change },
 }
 
-/// The changes that tools of this node wait for.
+/// Secret changes that local tools are waiting for.
 #[derive(Default)]
 pub(super) struct Secrets {
     asked: BTreeMap<u64, Asked>,
     count: u64,
-    /// Nodes seen before: the controller learns that the CIB is the same everywhere once this node
-    /// has checked its secrets.
+    /// Previously seen nodes, held until this node has checked its secrets; only then is the controller
+    /// notified that the CIB is in sync.
     synced: Option<Vec<Seen>>,
     /// The timestamp of the newest known value of each secret.
     newest: BTreeMap<Place, u64>,
-    /// Whether all members have reported what they have since they last came together.
+    /// Whether all members have reported their secrets since the last merge.
     compared: bool,
-    /// What the members of this view have reported.
+    /// The secrets that each member of this view has reported.
     had: BTreeMap<NodeId, BTreeMap<Place, u64>>,
     /// Secrets of which this node has no value, or an older one than another member.
     lacking: BTreeSet<Place>,
-    /// When this node stops waiting for them or, before that, for its own disk.
+    /// Deadline for the missing values or, before that, for the local disk.
     give_up_at: Option<Instant>,
 }
 
@@ -89,7 +85,7 @@ impl Secrets {
 }
 
 impl Node {
-    /// A tool wants to change a secret. Only root may do that, and only over an encrypted ring.
+    /// Handles a request to change a secret. Requires root and an encrypted ring.
     pub(super) fn keep_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
         if user != "root" {
             let reason = format!("user {user} may not change secrets: only root may");
@@ -107,7 +103,7 @@ impl Node {
             return self.fail(client, exit::QUORUM, &reason);
         }
         self.secrets.count += 1;
-        // A reply to an earlier incarnation has none of these numbers: they are far apart.
+        // A random base keeps replies to an earlier incarnation from matching these numbers.
         let first = Rng::new(self.setup.incarnation.0).next_u64();
         let number = first.wrapping_add(self.secrets.count);
         let asked = Asked { client, waiting: BTreeSet::new(), errors: Vec::new() };
@@ -116,9 +112,9 @@ impl Node {
         self.send(Message::Secret(SecretMessage::Keep { number, at_ms, change }));
     }
 
-    /// Whether a change made now is certain to be newer than every earlier one on all members: a
-    /// quorate partition whose members have compared their secrets knows everything that was
-    /// acknowledged. All members of a view come to the same answer at the same point of the order.
+    /// Checks that a change made now is newer than every earlier one on all members: a quorate partition
+    /// whose members have compared their secrets knows every acknowledged change. All members reach the same
+    /// result at the same point in the total order.
     fn may_change_secrets(&self, now: Instant) -> Result<(), String> {
         if !self.view.quorate {
             return Err("secrets are not changed without quorum".to_owned());
@@ -192,8 +188,7 @@ impl Node {
         }
     }
 
-    /// The CIB is the same everywhere. Members that were apart first tell each other what they
-    /// have.
+    /// Called once the CIB is in sync. Members that have just merged first exchange their lists of secrets.
     pub(super) fn secrets_synced(&mut self, now: Instant, seen: Vec<Seen>) {
         if self.secrets.compared || !self.setup.encrypted {
             return self.synced(now, seen);
@@ -209,7 +204,7 @@ impl Node {
         }
     }
 
-    /// [`SecretErrand::Look`] has been carried out.
+    /// Handles the result of [`SecretErrand::Look`].
     pub(super) fn secrets_found(&mut self, view: u64, secrets: Vec<(Place, u64)>) {
         if view == self.view.id {
             if !self.secrets.compared {
@@ -219,8 +214,7 @@ impl Node {
         }
     }
 
-    /// Tells the controller that this node has the same secrets as the others, unless some are
-    /// still missing.
+    /// Notifies the controller that this node's secrets are in sync, unless some are still missing.
     fn greet_with_secrets(&mut self, now: Instant) {
         if !self.secrets.compared || !self.secrets.lacking.is_empty() {
             return;
@@ -242,8 +236,8 @@ impl Node {
         self.secrets.give_up_at
     }
 
-    /// Goes on without secrets that nobody sends. Agents that need them are not started here. Nobody can go
-    /// on before all have said what they have, so a node whose disk does not answer says that it has nothing.
+    /// Continues without the secrets that were not received; agents that need them are not started here. All
+    /// members wait for every list, so a node with an unresponsive disk reports an empty one.
     pub(super) fn secrets_timeout(&mut self, now: Instant) {
         if self.secrets.give_up_at.is_none_or(|at| at > now) {
             return;
@@ -267,9 +261,8 @@ impl Node {
         self.greet_with_secrets(now);
     }
 
-    /// Once all members have reported: finds out what this node lacks, and what it has to
-    /// broadcast. If any member lacks the newest value of a secret, the member with the lowest id
-    /// among those that have it broadcasts it.
+    /// Once all members have reported, determines which secrets this node lacks and which it must broadcast.
+    /// A value that any member lacks is broadcast by the lowest-id member that has the newest version.
     fn compare_secrets(&mut self, now: Instant) {
         let had = &self.secrets.had;
         if !self.view.members.iter().all(|id| had.contains_key(id)) {
@@ -297,12 +290,12 @@ impl Node {
         self.greet_with_secrets(now);
     }
 
-    /// A part of [`SecretErrand::Read`] has been carried out.
+    /// Handles one result of [`SecretErrand::Read`].
     pub(super) fn fill_secret(&mut self, at_ms: u64, change: Change) {
         self.send(Message::Secret(SecretMessage::Fill { at_ms, change }));
     }
 
-    /// [`SecretErrand::Fill`] has been carried out.
+    /// Handles the result of [`SecretErrand::Fill`].
     pub(super) fn secret_filled(&mut self, place: &Place, error: Option<String>) {
         let (level, text) = match error {
             None => (
@@ -320,13 +313,13 @@ impl Node {
         self.effects.push_back(Effect::Log(level, text));
     }
 
-    /// This node has done its part of a change.
+    /// Reports the local result of a change.
     pub(super) fn secret_kept(&mut self, asker: NodeId, number: u64, error: Option<String>) {
         self.send(Message::Secret(SecretMessage::Kept { asker, number, error }));
     }
 
-    /// Members that are gone will not reply, nor those that were without this node for a while: they may
-    /// have done so then.
+    /// Stops waiting for members that have left or are outside the transitional set; the latter may have
+    /// replied in another view.
     pub(super) fn secrets_view_changed(&mut self) {
         self.secrets.synced = None;
         self.secrets.had.clear();
@@ -366,7 +359,7 @@ impl Node {
 
 /// The parameters of resources that the CIB marks as secret.
 fn marked(cib: &Doc, now: Time) -> Vec<Place> {
-    // Most configurations have none, and reading a whole model takes longer.
+    // Fast path: most configurations have no secrets, and building the model is slower.
     if !cib_model::has_resource_value(cib.root(), MARK) {
         return Vec::new();
     }

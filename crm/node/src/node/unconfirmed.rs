@@ -1,4 +1,4 @@
-//! Has a change of the configuration taken back that nobody has confirmed in time. The DC does that.
+//! Rolls back a configuration change that was not confirmed in time. Runs on the DC.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use membership_base::Instant;
 use super::{Asker, Node};
 use crate::{Effect, cib};
 
-/// What is known about the change that waits for its confirmation.
+/// State of the change that awaits confirmation.
 #[derive(Default)]
 pub(super) struct Waiting {
-    /// When it is to be taken back, in seconds since the epoch.
+    /// Rollback deadline in seconds since the epoch.
     until_s: Option<u64>,
-    /// The last attempt to do so: the view, and the version of the configuration.
+    /// The view and configuration version of the last rollback attempt.
     tried: Option<(u64, (u64, u64))>,
-    /// Why that was not possible, as it was logged.
+    /// The last logged rollback error.
     told: String,
 }
 
 impl Node {
-    /// The configuration may have changed.
+    /// Call when the configuration may have changed.
     pub(super) fn note_unconfirmed(&mut self) {
         let until = unconfirmed::deadline(self.store.doc());
         match until.map(|until| u64::try_from(until.seconds).unwrap_or(0)) {
@@ -30,13 +30,14 @@ impl Node {
         }
     }
 
-    /// When [`Node::take_back`] has to be called. After an attempt that is once something has changed.
+    /// The deadline for [`Node::take_back`]. A rollback is retried only after the view or the configuration
+    /// has changed.
     pub(super) fn unconfirmed_deadline(&self) -> Option<Instant> {
         let until = Duration::from_secs(self.unconfirmed.until_s?);
         let is_dc = self.controller.dc() == Some(self.setup.local);
         let was_tried = self.unconfirmed.tried == Some(self.state_of_configuration());
         let at = Instant(0) + until.saturating_sub(Duration::from_millis(self.setup.wall_ms));
-        // Before the members have compared their CIBs, this one may be outdated.
+        // Until the members have compared their CIBs, the local one may be stale.
         let may = is_dc && self.view.quorate && self.store.is_synced();
         (may && !was_tried).then_some(at)
     }
@@ -45,7 +46,7 @@ impl Node {
         (self.view.id, self.store.version().config())
     }
 
-    /// Takes the change back if its time is over.
+    /// Rolls the change back if its deadline has passed.
     pub(super) fn take_back(&mut self, now: Instant) {
         if self.unconfirmed_deadline().is_none_or(|at| at > now) {
             return;
@@ -69,13 +70,13 @@ impl Node {
         }
     }
 
-    /// What has become of an attempt to take the change back.
+    /// Handles the result of a rollback attempt.
     pub(super) fn tried_to_take_back(&mut self, result: Result<(), StoreError>) {
         const WHAT: &str = "nobody has confirmed the change of the configuration in time";
         let (level, text) = match result {
             Ok(()) => (Level::Notice, format!("{WHAT}: it was taken back")),
-            // The configuration or the membership has changed first. If the change still waits, this is
-            // tried again.
+            // The rollback raced with a configuration or membership change. It is retried if the change is
+            // still unconfirmed.
             Err(error) if matches!(error.kind, ErrorKind::NoSuchItem | ErrorKind::Overtaken) => {
                 return;
             }

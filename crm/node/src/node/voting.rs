@@ -1,14 +1,13 @@
-//! Nodes that only vote (`votes_only` in `corosync.conf`).
+//! Vote-only nodes (`votes_only` in `corosync.conf`).
 //!
-//! The daemon of such a node is a member of the ring like any other, and its vote counts there. But it
-//! takes part in nothing else. To the machines of the other members it does not exist: they do not wait
-//! for its greeting, give it nothing to do, and do not fence it. They only learn that one is lost: if that
-//! costs the quorum, it gets time to return before resources are stopped.
+//! A vote-only node is a regular ring member whose vote counts, but it takes part in nothing else. It is
+//! hidden from the other members' machines: they do not wait for its join message, assign it no work, and do
+//! not fence it. They only learn when it is lost: if that costs quorum, it gets a grace period before
+//! resources are stopped.
 //!
-//! It may have been more before, and what it has started then may still run. So the others only forget
-//! it like a node that was removed from the configuration (see `removal`), or once it has told them that
-//! nothing runs on its host. A node whose `corosync.conf` does not say yet that it only votes is told so
-//! by the others, before it can have learned enough from them to do anything.
+//! A node converted to vote-only may still run resources. It is therefore tracked like a removed node (see
+//! `removal`), or until it reports that it runs nothing. A node whose `corosync.conf` does not yet mark it as
+//! vote-only is notified by its peers before it has received enough state to act.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,20 +17,20 @@ use membership_base::{Instant, NodeId, View};
 use super::Node;
 use crate::{Effect, Input, Message, Setup};
 
-/// Who only votes.
+/// The vote-only nodes.
 #[derive(Default)]
 pub(super) struct Voters {
-    /// With their names, as the machines may have forgotten them.
+    /// Includes the names, because the machines may have forgotten these nodes.
     nodes: BTreeMap<NodeId, String>,
-    /// Those on which nothing has run since they only vote.
+    /// Nodes that are known to run no resources.
     idle: BTreeSet<NodeId>,
-    /// Those that are members.
+    /// Nodes that are ring members.
     present: Vec<NodeId>,
 }
 
 impl Voters {
-    /// At the start of a node. It knows all nodes until it has the common CIB, which tells whether one
-    /// that only votes was more before.
+    /// Creates the initial state. All nodes are tracked until the shared CIB shows whether a vote-only node
+    /// was previously a full member.
     pub(super) fn new(setup: &mut Setup) -> Voters {
         let nodes = named(&std::mem::take(&mut setup.votes_only), &setup.nodes);
         setup.votes.retain(|node, _| !nodes.contains_key(node));
@@ -42,28 +41,28 @@ impl Voters {
         self.nodes.contains_key(&node)
     }
 
-    /// The name of a node that only votes.
+    /// The name of a vote-only node.
     pub(super) fn name(&self, node: NodeId) -> Option<&String> {
         self.nodes.get(&node)
     }
 
-    /// Those that are members.
+    /// The vote-only nodes that are ring members.
     pub(super) fn present(&self) -> &[NodeId] {
         &self.present
     }
 
-    /// Others than the node `local` on which something may still run.
+    /// Vote-only nodes other than `local` that may still run resources.
     pub(super) fn in_doubt(&self, local: NodeId) -> BTreeSet<NodeId> {
         let others = self.nodes.keys().copied().filter(|node| *node != local);
         others.filter(|node| !self.is_idle(*node)).collect()
     }
 
-    /// Whether a node only votes, and nothing runs there.
+    /// Whether a node is vote-only and runs no resources.
     pub(super) fn is_idle(&self, node: NodeId) -> bool {
         self.idle.contains(&node)
     }
 
-    /// These of the configured nodes only vote from now on.
+    /// Sets which of the configured nodes are vote-only.
     pub(super) fn configure(
         &mut self,
         nodes: &BTreeSet<NodeId>,
@@ -73,7 +72,7 @@ impl Voters {
         self.nodes = named(nodes, configured);
     }
 
-    /// Nothing runs on a node any more.
+    /// Records that a node no longer runs resources.
     pub(super) fn has_stopped(&mut self, node: NodeId) {
         if self.contains(node) {
             self.idle.insert(node);
@@ -81,7 +80,7 @@ impl Voters {
     }
 }
 
-/// These of the configured nodes, with their names.
+/// Selects these nodes from the configured ones, with their names.
 fn named(
     nodes: &BTreeSet<NodeId>,
     configured: &BTreeMap<NodeId, String>,
@@ -91,13 +90,13 @@ fn named(
 }
 
 impl Node {
-    /// Whether this node only votes.
+    /// Whether this node is vote-only.
     pub fn only_votes(&self) -> bool {
         self.voters.contains(self.setup.local)
     }
 
-    /// Gives an input back if the machines may have it. If this node only votes, they hear of nothing that
-    /// could have them act.
+    /// Returns the input if the machines may receive it. On a vote-only node, inputs that could make them act
+    /// are withheld.
     pub(super) fn unless_voting(&mut self, now: Instant, input: Input) -> Option<Input> {
         if !self.only_votes() {
             return Some(input);
@@ -111,7 +110,7 @@ impl Node {
         }
         match input {
             Input::View(view) => {
-                // If it is more later, it joins as one that was elsewhere.
+                // If this node later becomes a full member, it joins as if from another partition.
                 self.view = View::default();
                 self.voters.present.clear();
                 self.send(Message::VotesOnly { view: view.id, nodes: vec![self.setup.local] });
@@ -123,7 +122,7 @@ impl Node {
             Input::Delivered(delivered) if delivered.sender == self.setup.local => {
                 _ = self.hear(&delivered);
             }
-            // A write may have begun before the node was told that it only votes.
+            // A write may have begun before the node learned that it is vote-only.
             Input::Persisted { .. }
             | Input::Client { .. }
             | Input::Answered { .. }
@@ -136,12 +135,12 @@ impl Node {
         None
     }
 
-    /// A new view of the ring begins: returns what the machines get to know of it.
+    /// Handles a new ring view, and returns it without the vote-only nodes for the machines.
     pub(super) fn without_voters(&mut self, now: Instant, mut view: View) -> View {
         let is_voter = |node: &NodeId| self.voters.contains(*node);
         let present: Vec<NodeId> = view.members.iter().copied().filter(is_voter).collect();
         view.members.retain(|node| !is_voter(node));
-        // One that only voted until now has missed everything that was delivered.
+        // A node that was vote-only until now has missed all deliveries.
         let (local, before) = (self.setup.local, &self.view.members);
         let came_along = |node: &NodeId| *node == local || before.contains(node);
         view.transitional_members.retain(|node| !is_voter(node) && came_along(node));
@@ -153,21 +152,20 @@ impl Node {
             self.effects.push_back(Effect::Log(Level::Notice, text));
             self.controller.handle(now, crm_controller::Input::VoterLost);
         }
-        // Without quorum, the configuration of this node may be the outdated one.
+        // Without quorum, this node's configuration may be the stale one.
         if view.quorate && !present.is_empty() {
             self.send(Message::VotesOnly { view: view.id, nodes: present });
         }
         view
     }
 
-    /// Whether the CIB lists a node that only votes. Plans would take it for one that nobody has seen,
-    /// and have it fenced.
+    /// Whether the CIB lists a vote-only node. Plans would treat it as unseen and fence it.
     pub(super) fn lists_voters(&self) -> bool {
         let mut listed = cib_model::node_names(self.cib().root());
         listed.any(|(id, _)| id.parse().is_ok_and(|id: u32| self.voters.is_idle(NodeId(id))))
     }
 
-    /// A member says who only votes: itself, or others that may not know it yet.
+    /// Handles a member's announcement of vote-only nodes: itself, or others that may not know it yet.
     pub(super) fn told_who_votes(
         &mut self,
         now: Instant,

@@ -1,11 +1,11 @@
-//! Fencing by the watchdog of the lost node itself, for clusters without fence devices.
+//! Watchdog self-fencing, for clusters without fence devices.
 //!
-//! A node with an armed watchdog lets it expire when it has lost quorum and still runs something
-//! ([`Node::may_live`]). So the others only have to wait, provided that they have quorum, that the
-//! lost node cannot have it as well, and that its watchdog is known to have been armed.
+//! A node with an armed watchdog lets it expire when it has lost quorum and still runs resources
+//! ([`Node::may_live`]). Its peers then only need to wait, provided that they have quorum, the lost node
+//! cannot also have it, and its watchdog is known to have been armed.
 //!
-//! To the fencer this is a device like any other, whose agent is `fence_watchdog`. The runs of that
-//! agent end here, without a program.
+//! To the fencer, this is an ordinary device with the agent `fence_watchdog`. This module implements that
+//! agent's runs; no process is spawned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use membership_base::{Incarnation, Instant, NodeId};
 use super::Node;
 use crate::{Effect, Message};
 
-/// What `fence_watchdog` says about itself.
+/// The metadata of `fence_watchdog`.
 const METADATA: &str = r#"<?xml version="1.0"?>
 <resource-agent name="fence_watchdog" shortdesc="Waits until the watchdog of a lost node has restarted it">
 <longdesc>A node with an armed watchdog restarts itself when it has lost quorum. This agent needs no program and no device.</longdesc>
@@ -26,41 +26,40 @@ const METADATA: &str = r#"<?xml version="1.0"?>
 </resource-agent>
 "#;
 
-/// Runs of `fence_watchdog` that wait.
+/// Pending runs of `fence_watchdog`.
 #[derive(Debug, Default)]
 pub(super) struct Watchdogs {
     waits: BTreeMap<RunId, Wait>,
-    /// `fencing-watchdog-timeout` at the last look.
+    /// The last seen value of `fencing-watchdog-timeout`.
     timeout: Option<Duration>,
 }
 
 #[derive(Debug)]
 struct Wait {
     target: NodeId,
-    /// The incarnation that has to end.
+    /// The incarnation to be fenced.
     incarnation: Option<Incarnation>,
-    /// How long after it was cut off the target is certain to have restarted.
+    /// Time after isolation by which the target is certain to have reset.
     within: Duration,
-    /// Since when it has not been a member.
+    /// Time at which the target left the membership.
     since: Option<Instant>,
-    /// When the time for this run is over.
+    /// Deadline of this run.
     until: Instant,
 }
 
 impl Node {
-    /// Whether the host's watchdog may be kept from restarting it. `is_outdated` tells that the ring
-    /// is looking for its members, or has found others than those of the last view.
+    /// Whether the watchdog may be fed. `is_outdated` is true if the ring is re-forming, or has formed with
+    /// different members than the last view.
     pub fn may_live(&self, is_outdated: bool) -> bool {
         let is_outdated = is_outdated || self.awaits_names();
         let in_charge = self.view.quorate && !is_outdated && !self.ending;
-        // When a whole cluster is shut down, the last nodes have no quorum.
+        // During a full cluster shutdown, the last nodes have no quorum.
         let leaves = !self.ending && self.controller.leaves_last();
         in_charge || leaves || !self.executor.runs_anything()
     }
 
-    /// Whether this node may go on although messages by disk do not reach it: it has quorum, no other
-    /// part of the cluster can have it too, and nobody fences it. One that runs nothing and may not
-    /// start anything does no harm either.
+    /// Whether this node may continue without access to its SBD disks: it has quorum, no other partition can
+    /// have it, and it is not being fenced. A node that runs nothing and may not start anything is also safe.
     pub fn is_vouched_for(&self, is_outdated: bool) -> bool {
         let is_settled = !is_outdated && !self.awaits_names() && !self.ending;
         let in_charge = self.view.quorate && self.view.sole && is_settled;
@@ -75,7 +74,7 @@ impl Node {
         (in_charge || leaves || is_idle) && !self.fencer.history().any(fences_it)
     }
 
-    /// Carries out a run of `fence_watchdog`.
+    /// Executes a run of `fence_watchdog`.
     pub(super) fn run_watchdog(
         &mut self,
         now: Instant,
@@ -122,7 +121,7 @@ impl Node {
         let at = self.local_time(now);
         let within = match self.controller.watchdog(id) {
             WatchdogOf::Armed(within) => within,
-            // All nodes had one when the cluster was complete for the last time.
+            // All nodes had a watchdog when the cluster was last complete.
             WatchdogOf::Unknown if cib_model::cluster_options(root, at).flag("have-watchdog") => {
                 own.ok_or("this node has no watchdog to compare with")?
             }
@@ -144,7 +143,7 @@ impl Node {
         Ok(Wait { target: id, incarnation, within: within.max(configured), since: None, until })
     }
 
-    /// Ends the runs whose target is down, or cannot be known to be. Returns whether there were any.
+    /// Completes the runs whose target is down, or cannot be proven down. Returns whether there were any.
     pub(super) fn check_watchdogs(&mut self, now: Instant) -> bool {
         let (view, controller) = (&self.view, &self.controller);
         let mut ended = Vec::new();
@@ -171,7 +170,7 @@ impl Node {
             } else {
                 return true;
             };
-            // The others start what ran there as soon as this is known.
+            // Peers recover the target's resources as soon as this result is known.
             assert!(
                 result.is_err() || view.quorate && (!is_member || fate == Some(Fate::Over)),
                 "node {name} counts as fenced by its watchdog without quorum or while it is a member"
@@ -202,7 +201,7 @@ impl Node {
         self.watchdogs.waits.values().map(due).min()
     }
 
-    /// Another member asks this one to restart its host.
+    /// Handles another member's request to reboot this host.
     pub(super) fn restart_requested(
         &mut self,
         now: Instant,
@@ -216,7 +215,7 @@ impl Node {
         }
     }
 
-    /// Restarts this host; should that fail, stops everything instead.
+    /// Reboots this host; if that fails, stops all resources instead.
     pub(super) fn restart_host(&mut self, now: Instant, reason: &str) {
         let text = format!("{reason}: restarting this host");
         self.effects.push_back(Effect::Log(Level::Error, text));

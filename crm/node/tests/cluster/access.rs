@@ -1,4 +1,4 @@
-//! Users to whom access rules apply.
+//! ACL enforcement.
 
 use super::*;
 
@@ -53,7 +53,7 @@ fn what_is_refused_to_a_user_with_access_rules_is_not_told_to_the_other_members(
         assert!(is_code, "{operation:?}: {reply:?}");
         assert!(cluster.rings.values().all(VecDeque::is_empty), "{operation:?} is sent");
     }
-    // What is allowed is done everywhere.
+    // A permitted change is applied on all nodes.
     cluster.ask(2, "ann", modify("resources", "<primitive id='r' description='mine'/>"));
     cluster.run(400);
     assert!(matches!(cluster.replies[..], [(NodeId(2), Response::Cib(None))]));

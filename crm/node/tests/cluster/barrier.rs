@@ -15,7 +15,7 @@ impl Cluster {
         self.request(n, Request::AwaitIdle { timeout_ms: u64::MAX });
     }
 
-    /// Runs for so many milliseconds, and returns the barrier's answers.
+    /// Runs for `ms` milliseconds and returns the barrier's answers.
     fn answers_within(&mut self, ms: u64) -> Vec<Idle> {
         self.run(self.now + ms);
         let idle = |(_, response)| match response {
@@ -85,7 +85,7 @@ fn waits_for_the_plan_that_follows_an_attribute_change() {
     cluster.opens_only_after_held_results();
 }
 
-/// The DC gets the probe before it hears that the other node has forgotten something.
+/// The DC receives the probe before it learns that the other node has cleared its history.
 #[test]
 fn waits_for_another_members_reaction_to_a_cleanup() {
     let mut cluster = started();
@@ -99,7 +99,7 @@ fn waits_for_another_members_reaction_to_a_cleanup() {
 fn a_request_is_not_released_by_an_earlier_round() {
     let mut cluster = empty();
     cluster.await_idle(2);
-    // Node 2 gets everything but the DC's answer, which is already on its way.
+    // Node 2 receives everything except the DC's answer, which is in flight.
     for n in [2, 3, 1, 3, 2] {
         let keep = usize::from(n == 2 && cluster.rings[&NodeId(2)].len() > 1);
         while cluster.rings[&NodeId(n)].len() > keep {

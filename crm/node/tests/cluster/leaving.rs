@@ -1,4 +1,4 @@
-//! Nodes that leave in good order.
+//! Graceful shutdown of nodes.
 
 use super::*;
 

@@ -1,10 +1,10 @@
-//! What all members have logged, for a tool of one of them.
+//! Cluster-wide log queries.
 
 use crm_api::{LogLine, NodeLog};
 
 use super::*;
 
-/// What a node has logged, whatever the time.
+/// A node's mock log, for any time range.
 pub(super) fn of(node: NodeId) -> NodeLog {
     let line = LogLine { at_ms: 5, level: "info".into(), text: format!("said by {node}") };
     NodeLog { lines: vec![line], ..NodeLog::default() }
@@ -17,7 +17,7 @@ pub(super) fn ask(cluster: &mut Cluster, user: &str, from_ms: u64) {
     cluster.input(NodeId(2), Input::Client { id: 7, who, request });
 }
 
-/// For each node what it has logged, or why that is not known.
+/// Returns each node's log, or the reason why it is unavailable.
 fn answers(cluster: &mut Cluster) -> Vec<String> {
     let told = |log: NodeLog| {
         let text = log.lacks.or_else(|| Some(log.lines.first()?.text.clone()));
@@ -66,12 +66,12 @@ fn a_node_that_has_left_the_cluster_still_answers_in_time() {
 fn the_number_of_questions_in_a_time_is_limited() {
     let mut cluster = started();
     cluster.replies.clear();
-    // Those about the same time are one question.
+    // Requests for the same time range share one query.
     (0..20).for_each(|_| ask(&mut cluster, "root", 0));
     (1..8).for_each(|from_ms| ask(&mut cluster, "root", from_ms));
     cluster.run(300);
     assert_eq!(answers(&mut cluster).len(), 27 * 3);
-    // All have been answered, but a tool that asks on and on must not keep the ring busy.
+    // All queries have been answered, but the rate limit still applies.
     ask(&mut cluster, "root", 8);
     let refused = cluster.replies.pop();
     let is_busy = matches!(refused, Some((_, Response::Failed { code: exit::BUSY, .. })));

@@ -1,5 +1,5 @@
-//! Three nodes' machines over a perfect ring: who becomes the DC, what is carried out, what is
-//! fenced. Plans are made by hand here; agents and devices answer at once.
+//! Tests DC election, execution and fencing with three nodes on a perfect ring. Plans are scripted, and
+//! agents and devices respond immediately.
 
 mod access;
 mod barrier;
@@ -29,7 +29,7 @@ type Planner = fn(&cib_xml::Doc, u32) -> Transition;
 
 struct Cluster {
     nodes: BTreeMap<NodeId, Node>,
-    /// What each node still has to hear, in the ring's order.
+    /// Each node's undelivered messages, in ring order.
     rings: BTreeMap<NodeId, VecDeque<Delivered>>,
     views: BTreeMap<NodeId, View>,
     view_count: u64,
@@ -40,11 +40,11 @@ struct Cluster {
     ended: Vec<(NodeId, String)>,
     planned: usize,
     fence_works: bool,
-    /// Whether no other partition can be quorate beside a quorate one.
+    /// Whether at most one partition can be quorate.
     is_sole: bool,
     /// The time that the last plan was made for, in seconds since the epoch.
     planned_for: i64,
-    /// A node on which secrets cannot be kept, and one whose disk does not answer.
+    /// A node that cannot store secrets, and one whose disk is unresponsive.
     disk_full: Option<NodeId>,
     disk_hangs: Option<NodeId>,
     encrypted: bool,
@@ -52,9 +52,9 @@ struct Cluster {
     version: u8,
     /// The names of the hosts, if `corosync.conf` has only addresses.
     hosts: Option<[&'static str; 3]>,
-    /// The nodes that only vote, according to the `corosync.conf` of those that boot from now on.
+    /// The vote-only nodes in the `corosync.conf` of nodes that boot from now on.
     votes_only: BTreeSet<NodeId>,
-    /// What is on each node's disk, also while it is down.
+    /// Each node's disk contents, retained while it is down.
     kept: BTreeMap<NodeId, Disk>,
     /// The view in which each node was synced last, and the epoch of its CIB then.
     synced: BTreeMap<NodeId, (u64, Option<String>)>,
@@ -303,7 +303,7 @@ impl Cluster {
         panic!("it does not come to rest: {:?}", self.log);
     }
 
-    /// Root of node 1 sets a secret.
+    /// Sets a secret through node 1.
     fn set_secret(&mut self, user: &str) {
         self.set_secret_to(user, "open sesame");
     }
@@ -374,7 +374,7 @@ fn op_count(cib: &cib_xml::Doc, operation: &str) -> usize {
     ops.filter(|n| n.attr("operation") == Some(operation)).count()
 }
 
-/// Starts `r` once; fences whoever is lost, before it starts `r` elsewhere.
+/// Starts `r` once; fences any lost node before starting `r` elsewhere.
 fn planner(cib: &cib_xml::Doc, _plan: u32) -> Transition {
     let unclean = cib.root().descendants().find(|n| {
         n.name() == "node_state"
@@ -394,7 +394,7 @@ fn planner(cib: &cib_xml::Doc, _plan: u32) -> Transition {
     plan(vec![])
 }
 
-/// Lets members go that want to leave.
+/// Plans the shutdown of members that request it.
 fn stop_who_leaves(cib: &cib_xml::Doc, _plan: u32) -> Transition {
     let leaves = |n: &cib_xml::Node<'_>| {
         n.attr("in_ccm") == Some("true")
@@ -504,7 +504,7 @@ fn root(operation: cib_store::Operation) -> Input {
     Input::Client { id: 1, who, request: Request::Cib { operation, force: true } }
 }
 
-/// What the cluster itself keeps in a CIB.
+/// The parts of a CIB that the cluster itself maintains.
 fn kept(cib: cib_xml::Node<'_>) -> Vec<String> {
     let mut kept: Vec<String> = cib
         .descendants()
@@ -563,7 +563,7 @@ fn what_the_cluster_keeps_in_the_cib_is_written_again_whoever_has_removed_it() {
             assert_eq!(after, before, "after {} on node {n}", &what[..what.len().min(80)]);
         }
     }
-    // The cluster works on: what is configured again is started.
+    // The cluster keeps working: a resource that is configured again is started.
     let is_r = |n: &cib_xml::Node<'_>| n.name() == "primitive";
     assert!(!cluster.cib(1).descendants().any(|n| is_r(&n)), "the rest is gone");
     cluster.planner = |cib, _| {
@@ -580,7 +580,7 @@ fn what_the_cluster_keeps_in_the_cib_is_written_again_whoever_has_removed_it() {
     cluster.load(2, RESOURCES);
     cluster.run(until + 1000);
     assert_eq!(cluster.log, ["1: r_promote"]);
-    // A member that is to leave does not wait for ever.
+    // A member that is shutting down does not wait forever.
     cluster.planner = stop_who_leaves;
     cluster.log.clear();
     cluster.input(NodeId(2), root(Operation::Erase));
@@ -745,7 +745,7 @@ fn failure(response: &Response) -> &str {
     }
 }
 
-/// An older node may join while something is under way that it does not know.
+/// An older node may join while a message that it does not support is in flight.
 #[test]
 fn what_not_all_members_can_read_is_ignored_and_nothing_waits_for_it() {
     let mut cluster = started();
@@ -762,7 +762,7 @@ fn what_not_all_members_can_read_is_ignored_and_nothing_waits_for_it() {
     assert!(cluster.planned > before);
 }
 
-/// They wait for the ring, which may hand back nothing for a while.
+/// Replies wait for the ring, which may stall for a while.
 #[test]
 fn answers_that_wait_for_the_ring_are_bounded() {
     let mut cluster = started();

@@ -36,7 +36,7 @@ fn nodes_without_a_configured_name_are_called_by_their_host_names() {
         // Attributes are kept under the names of their nodes.
         assert!(cib.find_id("status-3-.feature-set").is_some());
     }
-    // Who is absent keeps its name, also for a node that has just started.
+    // An absent node keeps its name, even on a node that has just started.
     cluster.crash(1);
     cluster.crash(3);
     cluster.boot(3);
@@ -61,7 +61,7 @@ fn of_two_hosts_with_the_same_name_one_leaves_and_says_why() {
 fn a_member_that_is_lost_before_it_has_told_its_name_holds_nobody_up() {
     let mut cluster = cluster(["alpha", "beta", "gamma"]);
     cluster.view(&[1, 2, 3]);
-    // What node 3 was about to say is not heard by anybody.
+    // Drop node 3's undelivered messages.
     for ring in cluster.rings.values_mut() {
         ring.retain(|message| message.sender != NodeId(3));
     }

@@ -27,7 +27,7 @@ pub(super) fn has_third(cluster: &Cluster) -> bool {
     cluster.cib(1).descendants().any(|n| is_node(&n) && n.attr("id") == Some("3"))
 }
 
-/// Corosync allows it; otherwise, the node may be lost just then.
+/// Corosync allows this removal; with our ring, it can race with the loss of the node.
 #[test]
 fn a_node_that_is_removed_while_it_runs_is_fenced_before_it_is_forgotten() {
     let mut cluster = started();
@@ -62,7 +62,7 @@ fn a_node_that_was_stopped_is_forgotten_when_it_is_removed() {
     assert!(!has_third(&cluster));
 }
 
-/// It may have run on while all others were restarted.
+/// The node may have kept running while all others restarted.
 #[test]
 fn a_removed_node_that_nobody_has_seen_is_forgotten_only_by_an_operator() {
     let mut cluster = Cluster::new(planner);

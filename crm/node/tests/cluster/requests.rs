@@ -19,7 +19,7 @@ impl Cluster {
         self.submit(Request::Ping { node: node.to_owned(), timeout_ms: 3000 });
     }
 
-    /// Delivers to one node what it has not received yet.
+    /// Delivers one node's pending messages.
     fn deliver_to(&mut self, n: u32) {
         while let Some(delivered) = self.rings.get_mut(&NodeId(n)).and_then(VecDeque::pop_front) {
             self.input(NodeId(n), Input::Delivered(delivered));

@@ -1,8 +1,8 @@
-//! Rules that hold for a time, or while a node has an attribute.
+//! Rules that depend on the time or on node attributes.
 
 use super::*;
 
-/// Is called for nodes from 22:20 on. The cluster is started at 22:13:20.
+/// An alert for node events from 22:20 on. The cluster starts at 22:13:20.
 const ALERTS: &str = "<alerts><alert id='a' path='/late'><meta_attributes id='m'><rule id='m-r'>\
     <date_expression id='m-e' operation='lt' end='2023-11-14 22:20:00Z'/></rule>\
     <nvpair id='m-n' name='enabled' value='false'/></meta_attributes><select><select_nodes/></select>\

@@ -1,4 +1,4 @@
-//! Changes of secrets, and what members tell each other of them.
+//! Replication of secrets.
 
 use super::*;
 
@@ -31,7 +31,7 @@ fn a_secret_that_not_all_members_keep_is_an_error_that_names_them() {
     assert!(reason.contains("n2: disk full") && reason.contains("n3 was lost"), "{reason}");
 }
 
-/// The answer of a member that was without this node for a while may have been lost then.
+/// The reply of a member that was briefly in another view may have been lost.
 #[test]
 fn a_secret_does_not_wait_for_members_that_come_back() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
@@ -83,7 +83,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     let mut cluster = with_a_secret();
     cluster.set_secret_to("root", "before");
     cluster.run(300);
-    // The one that comes back is the DC then; one that lacks it all is there as well.
+    // The returning node becomes the DC; a node without any secrets joins too.
     cluster.crash(1);
     cluster.view(&[2, 3]);
     cluster.run(400);
@@ -114,7 +114,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     assert!(one.is_some() && one < start && two.is_some() && two < start, "{:?}", cluster.log);
     assert_eq!(at("3: keeps"), None);
 
-    // Nothing is told where all have come together.
+    // No secrets are exchanged if all members are in the same transitional set.
     cluster.log.clear();
     cluster.crash(2);
     cluster.view(&[1, 3]);
@@ -122,7 +122,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     assert_eq!(cluster.log.iter().find(|line| line.contains("keeps")), None);
 }
 
-/// All members wait for what each of them has. What the disk tells later still counts.
+/// All members wait for each member's list of secrets. A late result from the disk is still used.
 #[test]
 fn a_disk_that_hangs_does_not_keep_the_members_from_joining() {
     let mut cluster = with_a_secret();
@@ -156,8 +156,8 @@ fn a_disk_that_hangs_does_not_keep_the_members_from_joining() {
     }
 }
 
-/// The first value is set through a node whose clock is ahead, the next one through another while a
-/// third is away.
+/// The first value is set through a node whose clock is ahead, the second through another node while the
+/// third is absent.
 #[test]
 fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
     let mut cluster = with_a_secret();
@@ -179,7 +179,7 @@ fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
     for n in 1..=3 {
         assert_eq!(cluster.kept[&NodeId(n)].secrets[&place].1, value, "node {n}");
     }
-    // Also on members whose daemons have been restarted since: they are told.
+    // This also holds for members that have restarted since: they receive the timestamps from their peers.
     (2..=3).for_each(|n| cluster.crash(n));
     cluster.view(&[1]);
     cluster.run(1200);
@@ -192,7 +192,7 @@ fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
     assert!(times.iter().all(|at| *at > hour_ahead && *at == times[0]), "{times:?}");
 }
 
-/// Its partition would lose against what the others acknowledge meanwhile.
+/// The change would be superseded by those that the quorate partition acknowledges meanwhile.
 #[test]
 fn a_secret_is_not_changed_without_quorum() {
     let mut cluster = with_a_secret();

@@ -1,4 +1,4 @@
-//! Nodes that only vote.
+//! Vote-only nodes.
 
 use super::removal::{has_third, remove_third};
 use super::*;
@@ -11,7 +11,7 @@ fn start(cib: &cib_xml::Doc, _plan: u32) -> Transition {
     }
 }
 
-/// Three nodes with a resource, of which node `voter` only votes.
+/// Three nodes and a resource; node `voter` is vote-only.
 fn with_voter(voter: u32) -> Cluster {
     let mut cluster = Cluster::new(start);
     cluster.votes_only = [NodeId(voter)].into();
@@ -23,7 +23,7 @@ fn with_voter(voter: u32) -> Cluster {
     cluster
 }
 
-/// These nodes adopt a configuration in which others only vote.
+/// Makes `nodes` adopt a configuration with these vote-only nodes.
 fn configure(cluster: &mut Cluster, nodes: &[u32], votes_only: &[u32]) {
     cluster.votes_only = votes_only.iter().copied().map(NodeId).collect();
     for n in nodes {
@@ -109,7 +109,7 @@ fn a_node_that_only_votes_tells_tools_so_and_leaves_at_once() {
     assert_eq!(cluster.log, ["3: leaves"]);
 }
 
-/// Its `corosync.conf` is from before the change. Otherwise, it would be the DC.
+/// The node has the old `corosync.conf`, and would otherwise become the DC.
 #[test]
 fn a_node_that_does_not_know_that_it_only_votes_is_told_before_it_can_act() {
     let mut cluster = Cluster::new(start);
@@ -151,11 +151,11 @@ fn a_node_that_was_more_before_is_forgotten_once_it_says_that_it_runs_nothing() 
     assert!(!has_third(&cluster));
 }
 
-/// As when an older configuration is loaded again. Otherwise, it would be fenced as one that nobody has seen.
+/// Happens when an older configuration is restored. The node would otherwise be fenced as unseen.
 #[test]
 fn a_node_that_only_votes_is_removed_from_the_cib_again() {
     let mut cluster = with_voter(3);
-    // Also one that is added while the others run.
+    // This also applies to a node that is added at runtime.
     remove_third(&mut cluster);
     configure(&mut cluster, &[1, 2], &[3]);
     let operation = cib_store::Operation::Modify {

@@ -1,4 +1,4 @@
-//! Nodes that restart themselves, and what the others conclude from that.
+//! Watchdog self-fencing.
 
 use super::*;
 
@@ -25,7 +25,7 @@ fn rely_on_watchdogs(cluster: &mut Cluster, timeout: &str) {
     set_option(cluster, "fencing-watchdog-timeout", timeout);
 }
 
-/// Node 1 is lost, which needs 8 s to restart. Returns whether `r` has started elsewhere by then, and later.
+/// Loses node 1, which needs 8 s to reset. Returns whether `r` has started elsewhere by then, and later.
 fn recovers(mut cluster: Cluster) -> [bool; 2] {
     cluster.crash(1);
     cluster.view(&[2, 3]);
@@ -37,7 +37,7 @@ fn recovers(mut cluster: Cluster) -> [bool; 2] {
 
 #[test]
 fn a_lost_node_counts_as_fenced_once_its_watchdog_must_have_restarted_it() {
-    // The node's own time counts if it is longer. A negative value means just that.
+    // The node's own timeout applies if it is longer. A negative value always selects it.
     for timeout in ["5s", "-1"] {
         let mut cluster = started();
         rely_on_watchdogs(&mut cluster, timeout);
@@ -103,7 +103,7 @@ fn a_node_without_quorum_may_live_only_if_it_runs_nothing() {
     assert!(lives(&cluster, 2));
 }
 
-/// The daemon ends then. The watchdog stays armed if [`Exit::needs_restart`].
+/// The daemon then exits. The watchdog stays armed if [`Exit::needs_restart`].
 #[test]
 fn after_a_fatal_error_a_node_may_live_only_if_it_can_stop_what_it_runs() {
     for (code, stops) in [(crm_executor::code::OK, true), (crm_executor::code::ERROR, false)] {
@@ -132,8 +132,8 @@ fn after_a_fatal_error_a_node_may_live_only_if_it_can_stop_what_it_runs() {
     }
 }
 
-/// Otherwise it would go on without a working disk for as long as something cannot be stopped. The
-/// watchdog stays armed for this end as well.
+/// Otherwise the node would run without a working disk for as long as a resource cannot be stopped. The
+/// watchdog stays armed for this exit too.
 #[test]
 fn a_node_that_cannot_write_leaves_in_the_end_though_something_still_runs() {
     let mut cluster = started();
