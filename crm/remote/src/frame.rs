@@ -1,18 +1,18 @@
-//! Frames: a header of 40 bytes, then XML that ends with a NUL.
+//! Frames: a 40-byte header followed by NUL-terminated XML.
 //!
-//! The header has the sender's byte order, and its first field tells which one that is. Payloads can
-//! be compressed according to the format, but no version has ever sent such a frame: it is refused.
+//! The header uses the sender's byte order, which its first field identifies. The format allows compressed
+//! payloads, but no version has ever sent one, so they are rejected.
 
-/// The size of the header that is written here. Later versions may have a longer one.
+/// Size of the header written by this implementation. Later versions may use a longer one.
 pub const HEADER_BYTES: usize = 40;
 
 const BYTE_ORDER: u32 = 0xBADA_DBBD;
 const VERSION: u32 = 1;
 
-/// Why a peer does not speak this protocol, or cannot be listened to any longer.
+/// A fatal framing error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// The first bytes are not those of a frame.
+    /// The data does not start with a frame header.
     #[error("it does not speak the protocol of Pacemaker Remote")]
     Foreign,
     /// The frame is larger than the receiver accepts.
@@ -20,32 +20,29 @@ pub enum FrameError {
     TooLarge {
         /// The size according to the header.
         bytes: u32,
-        /// The accepted size.
         limit: u32,
     },
     /// The payload is compressed.
     #[error("it sent a compressed message, which is not supported")]
     Compressed,
-    /// The header contradicts itself.
+    /// The header fields are inconsistent.
     #[error("it sent a message whose header contradicts itself")]
     Contradictory,
 }
 
-/// A frame to be sent.
+/// An outgoing frame.
 ///
-/// Pacemaker looks at the socket, and not at what its TLS library has already read, to see whether
-/// there is more. So the two parts have to be written separately, each in TLS records of its own:
-/// with a frame in a single record, it would wait for the rest of it in vain.
+/// Pacemaker polls the socket for more data and ignores what its TLS library has already buffered. The header
+/// and the payload must therefore be written as separate TLS records: with a frame in a single record,
+/// Pacemaker would wait forever for the payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// To be written first.
     pub header: [u8; HEADER_BYTES],
-    /// To be written next.
     pub payload: Vec<u8>,
 }
 
 impl Frame {
-    /// The frame for a message. Nobody evaluates its `number`; it helps to read a recording.
+    /// Builds the frame for a message. `number` is ignored by receivers, but helps when reading a capture.
     pub fn new(number: u64, xml: &str) -> Frame {
         let mut payload = Vec::with_capacity(xml.len() + 1);
         payload.extend_from_slice(xml.as_bytes());
@@ -59,16 +56,16 @@ impl Frame {
         // Eight bytes of flags, of which none is defined.
         header[24..28].copy_from_slice(&size.saturating_add(offset).to_le_bytes());
         header[28..32].copy_from_slice(&offset.to_le_bytes());
-        // Four bytes for the compressed size, 0 if it is not.
+        // Four bytes for the compressed size; 0 if uncompressed.
         header[36..40].copy_from_slice(&size.to_le_bytes());
         Frame { header, payload }
     }
 }
 
-/// Puts the bytes of a connection together again.
+/// Reassembles frames from a byte stream.
 ///
-/// It holds one frame and what was received beyond it, if [`Reader::next`] is called until there is
-/// none after each [`Reader::receive`].
+/// Buffers at most one frame plus any excess bytes, provided that [`Reader::next`] is drained after each
+/// [`Reader::receive`].
 #[derive(Debug)]
 pub struct Reader {
     buffer: Vec<u8>,
@@ -81,15 +78,15 @@ impl Reader {
         Reader { buffer: Vec::new(), limit }
     }
 
-    /// Adds what was received.
+    /// Appends received bytes.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next message, if all of it has been received. Bytes that are not UTF-8 are replaced.
+    /// Returns the next complete message. Invalid UTF-8 is replaced.
     ///
     /// # Errors
-    /// If these are not frames, or too large ones. The connection cannot be used after that.
+    /// If a frame is malformed or too large. The connection is unusable afterwards.
     #[allow(clippy::should_implement_trait, reason = "it continues after `None`")]
     pub fn next(&mut self) -> Result<Option<String>, FrameError> {
         let Some(header) = Header::read(&self.buffer)? else { return Ok(None) };
@@ -98,7 +95,7 @@ impl Reader {
         let text = payload.split(|byte| *byte == 0).next().unwrap_or_default();
         let text = String::from_utf8_lossy(text).into_owned();
         self.buffer.drain(..header.total as usize);
-        // A large message must not occupy its memory for the rest of the connection.
+        // Release the memory of a large message.
         if self.buffer.is_empty() {
             self.buffer = Vec::new();
         }
@@ -116,7 +113,7 @@ struct Header {
 impl Header {
     fn read(bytes: &[u8]) -> Result<Option<Header>, FrameError> {
         let field = |at: usize| -> Option<[u8; 4]> { bytes.get(at..at + 4)?.try_into().ok() };
-        // What is not a frame is noticed at once, and not only after 40 bytes.
+        // Detect a foreign protocol without waiting for all 40 bytes.
         let Some(first) = field(0) else { return Ok(None) };
         let number = match first {
             _ if first == BYTE_ORDER.to_le_bytes() => u32::from_le_bytes,
@@ -135,7 +132,7 @@ impl Header {
         }))
     }
 
-    /// Where the payload begins and the frame ends.
+    /// Returns the offsets of the payload and of the end of the frame.
     fn payload(&self, limit: u32) -> Result<(usize, usize), FrameError> {
         if self.total > limit {
             return Err(FrameError::TooLarge { bytes: self.total, limit });
@@ -160,7 +157,7 @@ mod tests {
         [&frame.header[..], &frame.payload].concat()
     }
 
-    /// The same as a machine with the other byte order sends it.
+    /// The frame as sent by a host with the opposite byte order.
     fn swapped(xml: &str) -> Vec<u8> {
         let mut bytes = bytes(xml);
         for (at, length) in [(0, 4), (4, 4), (8, 8), (16, 8), (24, 4), (28, 4), (32, 4), (36, 4)] {

@@ -1,7 +1,8 @@
-//! What our tools ask on a remote node of a Pacemaker cluster, as questions to Pacemaker's services.
+//! Translates requests of our tools on a remote node of a Pacemaker cluster into requests to Pacemaker's
+//! services.
 //!
-//! An inquiry asks one question after the other, each in a session of its own, until it has the
-//! response for the tool. What Pacemaker's services cannot answer is refused.
+//! An inquiry sends its requests sequentially, each in its own session, until it can build the tool's
+//! response. Requests that Pacemaker's services cannot answer are rejected.
 
 use std::collections::VecDeque;
 
@@ -14,23 +15,21 @@ use membership_base::{Incarnation, NodeId};
 
 use crate::proxied::{acknowledged, attributes, cib, controller, fencer};
 
-/// What is to be done next.
+/// The next step of an inquiry.
 #[derive(Debug)]
 pub enum Step {
-    /// Ask this in a new session.
+    /// Send this request in a new session.
     Ask {
-        /// The service.
         service: &'static str,
-        /// The question.
         message: Doc,
     },
-    /// The answer is still to come.
+    /// Wait for the reply.
     Wait,
     /// The response for the tool.
     Done(Response),
 }
 
-/// A request of a tool that is being carried out.
+/// An in-flight tool request.
 #[derive(Debug)]
 pub struct Inquiry {
     /// The name of this node, which only the cluster knows.
@@ -42,21 +41,21 @@ pub struct Inquiry {
 enum Stage {
     /// The name of this node is needed first.
     Name(Request),
-    /// These follow the one that was asked for.
+    /// The updates to send after the one in flight.
     Updates(VecDeque<attributes::Request>),
     Values,
     Fencing,
     Cib,
-    /// What is known so far.
+    /// The partial result.
     Node(Box<Info>),
     Nodes(Box<Info>),
     Dc(Box<Info>),
-    /// This node is asked for its state.
+    /// A ping of the named node is in flight.
     Ping(String),
 }
 
 impl Inquiry {
-    /// Begins with a tool's request. `node` is the name of this node, if it is known already.
+    /// Starts an inquiry for a tool's request. `node` is the name of this node, if already known.
     pub fn begin(request: Request, node: Option<String>) -> (Inquiry, Step) {
         let needs_name = match &request {
             Request::QueryAttributes { node, .. } => node.as_deref() == Some(""),
@@ -137,7 +136,7 @@ impl Inquiry {
         }
     }
 
-    /// Takes a message of the current session.
+    /// Handles a message of the current session.
     pub fn receive(&mut self, message: Node<'_>) -> Step {
         if let Some(status) = acknowledged(message) {
             return match &self.stage {
@@ -197,7 +196,7 @@ impl Inquiry {
         }
     }
 
-    /// Takes what the controller has replied.
+    /// Handles the controller's reply.
     fn told(&mut self, stage: Stage, answer: controller::Answer) -> Step {
         match (stage, answer) {
             (Stage::Name(request), controller::Answer::Node { node, .. }) => {
@@ -255,7 +254,7 @@ fn ask_controller(command: controller::Command) -> Step {
     Step::Ask { service: controller::SERVICE, message: request.to_doc() }
 }
 
-/// An entry of the fencer's history, which has no numbers there.
+/// Converts an entry of Pacemaker's fencing history, whose entries are not numbered.
 fn record((entry, number): (fencer::Entry, u64)) -> Record {
     let known = |name: String| Some(name).filter(|name| !name.is_empty());
     Record {
@@ -281,7 +280,7 @@ fn record((entry, number): (fencer::Entry, u64)) -> Record {
     }
 }
 
-/// Adds the DC, which the CIB has by its id.
+/// Adds the DC, which the CIB identifies by id.
 fn with_dc(mut info: Info, cib: Node<'_>) -> Info {
     let id = cib.attr("dc-uuid").unwrap_or_default();
     let dc = info.nodes.iter().find(|(node, ..)| node.0.to_string() == id);

@@ -1,8 +1,7 @@
-//! The protocol between a cluster and its remote nodes, which is that of Pacemaker Remote: XML in
-//! frames over TLS, TCP port 3121. One cluster node connects to a remote node, has it call agents,
-//! and serves the tools that run there.
+//! The Pacemaker Remote protocol between a cluster and its remote nodes: framed XML over TLS, TCP port 3121.
+//! One cluster node connects to a remote node, runs agents on it, and serves its local tools.
 //!
-//! Pure: bytes in, messages out. Whatever arrives has a bound and cannot cause a panic.
+//! Pure: bytes in, messages out. All input is bounded in size and cannot cause a panic.
 
 #![forbid(unsafe_code)]
 
@@ -12,10 +11,9 @@ pub mod message;
 pub mod proxied;
 pub mod service;
 
-/// The port on which a remote node listens unless configured otherwise.
+/// Default port of a remote node.
 pub const PORT: u16 = 3121;
-/// The name with which the cluster logs in using the shared key.
+/// The cluster's identity for pre-shared key authentication.
 pub const PSK_IDENTITY: &str = "lrmd";
-/// The version of the protocol that is spoken here. Versions with the same first number can talk to
-/// each other.
+/// The implemented protocol version. Versions with the same major number are compatible.
 pub const PROTOCOL: &str = "1.1";

@@ -1,8 +1,8 @@
 //! The executor's messages, in both directions.
 //!
-//! The cluster sends a [`Request`], and the remote node answers each with a [`Reply`]. In between the
-//! remote node sends a [`Notice`] about whatever happens, above all the results of agents. What tools
-//! on the remote node ask the cluster, and its answers, are [`Proxied`] in the same way.
+//! The cluster sends a [`Request`], and the remote node answers each with a [`Reply`]. The remote node also
+//! sends an asynchronous [`Notice`] for each event, mainly agent results. Traffic between tools on the remote
+//! node and the cluster is [`Proxied`] over the same connection.
 
 mod proxy;
 
@@ -10,36 +10,31 @@ use cib_xml::{Doc, Node, NodeId, Style};
 
 pub use proxy::Proxied;
 
-/// The message cannot be understood.
+/// A message parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// It is not XML.
     #[error("it sent a message that is not XML ({0})")]
     NotXml(#[from] cib_xml::ParseError),
-    /// Something is missing, or is not a number.
+    /// An attribute is missing or is not a valid number.
     #[error("it sent a message <{element}> without a valid {attribute}")]
     Attribute {
-        /// The element's name.
         element: String,
-        /// What should be there.
         attribute: &'static str,
     },
 }
 
-/// An agent, and the name of the resource that it is called for.
+/// A resource and its agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resource {
-    /// The resource's id.
     pub id: String,
     /// `ocf`, `systemd`, …
     pub class: String,
     /// The provider, for `ocf`.
     pub provider: Option<String>,
-    /// The agent's name.
     pub agent: String,
 }
 
-/// An order to call an agent.
+/// A request to call an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Execution {
     /// The id of a registered resource.
@@ -50,99 +45,88 @@ pub struct Execution {
     pub tag: String,
     /// Interval in milliseconds, 0 to run once.
     pub interval_ms: u64,
-    /// The agent is ended after this time, in milliseconds.
     pub timeout_ms: u64,
     /// Delay before the first run in milliseconds.
     pub start_delay_ms: u64,
     /// Parameters and meta-attributes.
     pub params: Vec<(String, String)>,
-    /// Whether only the connection on which the order came is told the result.
+    /// Send the result only to the requesting connection.
     pub notify_origin_only: bool,
-    /// Whether an unchanged result of a recurring operation is not reported again.
+    /// Report the result of a recurring operation only when it changes.
     pub notify_changes_only: bool,
 }
 
-/// An order to call an alert agent.
+/// A request to call an alert agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alert {
     /// The alert's id in the configuration.
     pub id: String,
-    /// The program.
     pub path: String,
-    /// It is ended after this time, in milliseconds.
     pub timeout_ms: u64,
-    /// Its environment.
+    /// The agent's environment.
     pub params: Vec<(String, String)>,
 }
 
-/// What the cluster can ask for.
+/// A command from the cluster.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// The first request of a connection.
     Register {
         /// The client's name, for the log.
         client: String,
-        /// Its version of the protocol.
+        /// The client's protocol version.
         protocol: String,
-        /// Whether it serves the tools on the remote node.
+        /// Whether the client serves the tools on the remote node.
         serves_tools: bool,
     },
-    /// Makes the agent of a resource known.
+    /// Registers the agent of a resource.
     RegisterResource(Resource),
     /// Asks for the agent of a resource.
     ResourceInfo {
-        /// The resource.
         resource: String,
     },
-    /// Ends the recurring operations of a resource, and forgets it.
+    /// Cancels the recurring operations of a resource and unregisters it.
     UnregisterResource {
-        /// The resource.
         resource: String,
     },
-    /// Calls an agent. The reply has the number of the call; the result follows as a notice.
+    /// Calls an agent. The reply contains the call id; the result follows as a notice.
     Execute(Execution),
-    /// Ends a recurring operation, or removes one that waits.
+    /// Cancels a recurring or queued operation.
     Cancel {
-        /// The resource.
         resource: String,
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
     },
-    /// Asks for a sign of life: a reply, and a notice to all connections.
+    /// Liveness check: triggers a reply, and a notice to all connections.
     Poke,
-    /// Asks whether the node's watchdog fits `stonith-watchdog-timeout`; there is no reply.
+    /// Checks the node's watchdog against `stonith-watchdog-timeout`; there is no reply.
     CheckWatchdog {
-        /// The option's value, if the node is fenced in that way.
+        /// The option's value, if the node uses watchdog fencing.
         timeout: Option<String>,
     },
     /// Calls an alert agent.
     Alert(Alert),
     /// A message for a tool on the remote node.
     Proxied(Proxied),
-    /// Something else.
+    /// An unrecognized command.
     Unknown {
-        /// Its name.
         operation: String,
     },
 }
 
-/// A message of the cluster.
+/// A message from the cluster.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Its number, by which the reply refers to it.
+    /// Request id, echoed in the reply.
     pub id: u32,
-    /// What [`Body::Registered`] gave the client; empty before.
+    /// The token from [`Body::Registered`]; empty before registration.
     pub token: String,
-    /// What is asked for.
     pub command: Command,
 }
 
-/// What a reply has beyond its result.
+/// The payload of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Nothing.
     Empty,
     /// The answer to [`Command::Register`].
     Registered {
@@ -150,7 +134,7 @@ pub enum Body {
         token: String,
         /// The remote node's version of the protocol.
         protocol: String,
-        /// For how many seconds its daemon has run; since 1.2.
+        /// Uptime of the remote daemon; since 1.2.
         uptime_s: Option<u64>,
         /// `standby` if the node wants to start in that state; since 1.2.
         start_state: Option<String>,
@@ -162,13 +146,12 @@ pub enum Body {
 /// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// The request's number.
+    /// The request id.
     pub to: u32,
-    /// The number that the remote node has given the call.
+    /// The call id assigned by the remote node.
     pub call: u32,
-    /// Negative: the number of a system error. The reply to [`Command::Execute`] has the call here.
+    /// A negated errno on failure. In the reply to [`Command::Execute`], the call id.
     pub result: i32,
-    /// What was asked for.
     pub body: Body,
 }
 
@@ -177,66 +160,60 @@ pub struct Reply {
 pub struct Finished {
     /// The operation as it was requested.
     pub operation: Execution,
-    /// The number of the call.
     pub call: u32,
-    /// The agent's exit code, as those of OCF agents.
+    /// The agent's OCF exit code.
     pub code: i32,
-    /// How it ended: the numbers of `op-status` in the CIB.
+    /// Execution status, as in the CIB's `op-status`.
     pub status: i32,
-    /// Why it failed.
+    /// The exit reason.
     pub reason: String,
-    /// What the agent has printed.
+    /// The agent's output.
     pub output: String,
     /// Whether the resource has been unregistered.
     pub is_unregistered: bool,
-    /// When the agent was called, in seconds since 1970.
+    /// Start of the run, in seconds since the epoch.
     pub ran_at_s: u64,
-    /// When the result changed last, in seconds since 1970.
+    /// Time of the last change of the result, in seconds since the epoch.
     pub changed_at_s: u64,
-    /// How long it ran, in milliseconds.
+    /// Execution time.
     pub ran_ms: u64,
-    /// How long it had waited for other calls, in milliseconds.
+    /// Time spent in the queue.
     pub queued_ms: u64,
 }
 
-/// What the remote node tells on its own.
+/// An asynchronous notification from the remote node.
 #[derive(Clone, Debug)]
 pub enum Notice {
     /// An agent has ended.
     Finished(Box<Finished>),
-    /// Somebody has poked the node.
+    /// A client has sent a poke.
     Poked,
     /// Another client has connected.
     NewClient,
-    /// A resource has become known, or was forgotten.
+    /// A resource was registered or unregistered.
     Resource {
-        /// Its id.
         id: String,
-        /// Whether it is known now.
         is_registered: bool,
         /// As in [`Reply::result`].
         result: i32,
     },
     /// A message of a tool on the remote node.
     Proxied(Box<Proxied>),
-    /// Something else.
+    /// An unrecognized notice.
     Unknown {
-        /// Its name.
         operation: String,
     },
 }
 
-/// A message of the remote node.
+/// A message from the remote node.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// The answer to a request.
     Reply(Reply),
-    /// Anything else.
     Notice(Notice),
 }
 
 impl Request {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_xml(&self) -> String {
         let mut doc = match &self.command {
             Command::Proxied(proxied) => proxied.to_doc(),
@@ -254,10 +231,10 @@ impl Request {
         doc.root().to_xml(Style::Compact)
     }
 
-    /// Reads a message.
+    /// Parses a request.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed.
     pub fn parse(text: &str) -> Result<Request, Malformed> {
         let doc = Doc::parse(text)?;
         let root = doc.root();
@@ -409,7 +386,7 @@ impl Execution {
         origin | changes
     }
 
-    /// Everything but the parameters, which come last.
+    /// Writes everything except the parameters, which come last.
     fn write(&self, doc: &mut Doc, element: NodeId) {
         doc.set_attr(element, "lrmd_rsc_id", &self.resource);
         doc.set_attr(element, "lrmd_rsc_action", &self.action);
@@ -435,7 +412,7 @@ impl Execution {
 }
 
 impl Answer {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_xml(&self) -> String {
         let (doc, id, kind) = match self {
             Answer::Reply(reply) => (reply.to_doc(), reply.to, "reply"),
@@ -448,10 +425,10 @@ impl Answer {
         doc.root().to_xml(Style::Compact)
     }
 
-    /// Reads a message.
+    /// Parses a reply or notice.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed.
     pub fn parse(text: &str) -> Result<Answer, Malformed> {
         let doc = Doc::parse(text).or_else(|error| match without_texts(text) {
             Some(rest) => Doc::parse(&rest),
@@ -466,8 +443,8 @@ impl Answer {
     }
 }
 
-/// The result of an agent without what the agent has said. Pacemaker 2.1.5 to 2.1.7 escapes nothing after
-/// a character beyond ASCII, and such texts come last.
+/// Strips the agent's texts from a result. Pacemaker 2.1.5 to 2.1.7 stops escaping after a non-ASCII
+/// character, and these texts come last.
 fn without_texts(text: &str) -> Option<String> {
     text.strip_prefix("<lrmd_notify ")?;
     let texts = [" lrmd_rsc_exit_reason=\"", " lrmd_rsc_output=\"", " lrmd_remote_msg_id=\""];
@@ -502,7 +479,7 @@ impl Reply {
         let body = if root.attr("lrmd_op") == Some("register") {
             Body::Registered {
                 token: required(root, "lrmd_clientid")?.to_owned(),
-                // Old versions do not tell.
+                // Old versions omit the protocol version.
                 protocol: root.attr("lrmd_protocol_version").unwrap_or("1.0").to_owned(),
                 uptime_s: root.attr("uptime").and_then(|seconds| seconds.parse().ok()),
                 start_state: root.attr("node_start_state").map(str::to_owned),
@@ -617,7 +594,7 @@ fn data(doc: &mut Doc, root: NodeId, name: &str) -> NodeId {
     doc.append_element(holder, name)
 }
 
-/// What can be an attribute's name is written as an attribute, and the rest as `<param>`.
+/// Writes parameters with a valid XML name as attributes, and the others as `<param>`.
 fn write_params(doc: &mut Doc, element: NodeId, params: &[(String, String)]) {
     let attributes = doc.append_element(element, "attributes");
     for (name, value) in params {

@@ -1,10 +1,10 @@
-//! The remote node's side: carries out what a cluster asks, with the executor that cluster nodes use.
+//! The remote node's side: executes the cluster's requests with the same executor that cluster nodes use.
 //!
-//! One cluster node serves a remote node at a time: the one that has registered last. The others are
-//! told so that they disconnect. While no cluster is connected, resources go on running, but nobody
-//! monitors them; and what an agent returns then is lost, so the cluster has to look again.
+//! A remote node is served by one cluster node at a time: the last one to register. The others are notified
+//! so that they disconnect. While no cluster is connected, resources keep running unmonitored and agent
+//! results are lost, so the cluster must probe again.
 //!
-//! Pure, like all machines: drain [`Service::poll_effect`] after each input.
+//! Pure: drain [`Service::poll_effect`] after each input.
 
 mod calls;
 
@@ -18,17 +18,16 @@ use crate::message::{Answer, Body, Command, Notice, Proxied, Reply, Request, Res
 use crate::{PROTOCOL, proxied};
 use calls::Call;
 
-/// How many resources and calls a cluster can have here.
+/// Maximum number of resources and calls.
 const KNOWN_MAX: usize = 20_000;
-/// How long the cluster may take to say whether it will stop the resources before this node ends.
-/// Pacemaker's own remote daemon waits as long.
+/// Timeout for the cluster's reply to a shutdown request; the same as in Pacemaker's remote daemon.
 const CONSENT_TIME: Duration = Duration::from_secs(20);
-/// How long it may take to stop them.
+/// Timeout for the cluster to stop the resources.
 const LEAVE_TIME: Duration = Duration::from_secs(30 * 60);
-/// How long a cluster node that another one has replaced may stay connected.
+/// Grace period before a replaced cluster node is disconnected.
 const REPLACED_TIME: Duration = Duration::from_secs(60);
 
-/// Numbers of system errors, as the protocol has them.
+/// The errno values used in the protocol.
 mod errno {
     pub(super) const AGAIN: i32 = 11;
     pub(super) const ACCES: i32 = 13;
@@ -39,16 +38,16 @@ mod errno {
     pub(super) const INPROGRESS: i32 = 115;
 }
 
-/// The number of a connection; a later one has a higher number.
+/// Connection id; increases with each connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection(pub u64);
 
-/// What happens to a remote node.
+/// Inputs of the service.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The wall clock, in milliseconds since 1970, at the origin of the machine's clock.
+    /// Wall-clock time at the origin of the machine's clock, in milliseconds since the epoch.
     WallClock(u64),
-    /// Somebody who knows the key has connected.
+    /// An authenticated client has connected.
     Connected(Connection),
     /// A message has arrived.
     Received(Connection, Box<Request>),
@@ -56,52 +55,46 @@ pub enum Input {
     Disconnected(Connection),
     /// An agent has ended.
     Finished {
-        /// The run.
         run: RunId,
-        /// Its outcome.
         outcome: Outcome,
     },
     /// An event on this host suggests that something has failed.
     CheckNow(Suspect),
-    /// The daemon is to end.
+    /// Shut down the daemon.
     End,
 }
 
-/// Effects for the driver to carry out.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send a message.
     Send(Connection, Answer),
     /// Close a connection.
     Close(Connection),
-    /// The cluster has said something to a tool of this node.
+    /// A message from the cluster for a local tool.
     Proxied(Proxied),
     /// Call an agent, as [`crm_executor::Effect::Run`].
     Run {
-        /// The run's number.
         run: RunId,
-        /// The operation with its parameters.
         operation: Operation,
         /// To be stored before the agent is called.
         keep: Option<StartedWith>,
     },
     /// As [`crm_executor::Effect::Keep`].
     Keep {
-        /// The resource.
         resource: String,
-        /// What it was started with; `None` once it has stopped.
+        /// The start parameters; `None` once the resource has stopped.
         with: Option<StartedWith>,
     },
-    /// End the run's agent.
+    /// Kill the run's agent.
     Kill {
-        /// Which run.
         run: RunId,
     },
-    /// A line for the log: a change that an operator should know about.
+    /// Log a change that is relevant to the operator.
     Log(String),
-    /// Something is wrong.
+    /// Log an error.
     Error(String),
-    /// End the daemon.
+    /// Exit the daemon.
     Exit {
         /// Whether systemd may start it again.
         may_restart: bool,
@@ -111,24 +104,23 @@ pub enum Effect {
 /// The cluster node that serves the tools of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Its connection.
     pub connection: Connection,
-    /// Whether it runs Systole, and has the service for its tools.
+    /// Whether the cluster runs Systole and provides the service for its tools.
     pub is_systole: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Client {
-    /// Empty until it registers.
+    /// Empty until the client registers.
     name: String,
     serves_tools: bool,
-    /// When it is disconnected, because another one has replaced it.
+    /// Disconnect deadline, set once another client has replaced this one.
     until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Ending {
-    /// The cluster has been asked.
+    /// Shutdown has been requested from the cluster.
     Asked { until: Instant },
     /// The cluster stops the resources, and then disconnects.
     Allowed { until: Instant },
@@ -146,15 +138,15 @@ pub struct Service {
     resources: BTreeMap<String, Agent>,
     calls: BTreeMap<u32, Call>,
     last_call: u32,
-    /// What the cluster says about this node with each call, such as its name.
+    /// Node parameters that the cluster passes with each call, such as the node name.
     about_node: Vec<(String, String)>,
     ending: Option<Ending>,
     effects: VecDeque<Effect>,
 }
 
 impl Service {
-    /// `started` is what an earlier daemon on this host has left running. A node that wants to begin
-    /// in a certain state (`standby`) says so to clusters that connect, until one has had an agent called.
+    /// `started` holds the resources that a previous daemon on this host left running. `start_state`
+    /// (`standby`) is sent to connecting clusters until the first agent call.
     pub fn new(started: BTreeMap<String, StartedWith>, start_state: Option<String>) -> Service {
         Service {
             executor: Executor::new(started),
@@ -177,13 +169,13 @@ impl Service {
         Some(Server { connection: *connection, is_systole })
     }
 
-    /// The name that the cluster has for this node, once it has had an agent called.
+    /// The cluster's name for this node; known after the first agent call.
     pub fn node(&self) -> Option<&str> {
         let name = self.about_node.iter().find(|(name, _)| name == "CRM_meta_on_node");
         name.map(|(_, value)| value.as_str())
     }
 
-    /// Whether the daemon is about to end, and takes no further connections.
+    /// Whether the daemon is shutting down and accepts no further connections.
     pub fn is_ending(&self) -> bool {
         self.ending.is_some()
     }
@@ -207,7 +199,6 @@ impl Service {
         }
     }
 
-    /// The next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -222,7 +213,7 @@ impl Service {
         clients.chain(ending).chain(self.executor.poll_timeout()).min()
     }
 
-    /// To be called when the time of [`Service::poll_timeout`] has come.
+    /// Call when the deadline from [`Service::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.executor.handle_timeout(now);
         self.carry_out();
@@ -271,10 +262,10 @@ impl Service {
                 notice = Some(Notice::Resource { id: resource, is_registered: false, result });
                 (result, Body::Empty)
             }
-            // What a cluster node has ordered after another one took over is outdated.
+            // Reject stale requests from a cluster node that has been replaced.
             Command::Execute(_) if is_replaced => (-errno::BUSY, Body::Empty),
             Command::Execute(execution) => {
-                // The reply has to be there before the result, which may be known at once.
+                // The reply must precede the result, which may be available immediately.
                 let (result, operation) = self.call(connection, execution);
                 self.send(connection, reply(result, Body::Empty));
                 operation.into_iter().for_each(|operation| self.run(now, operation));
@@ -313,7 +304,7 @@ impl Service {
             token,
             protocol: PROTOCOL.to_owned(),
             uptime_s: Some(now.as_millis() / 1000),
-            // Otherwise the loss of a cluster node would put a node that is at work into standby.
+            // Otherwise a connection failover would put an active node into standby.
             start_state: self.start_state.clone().filter(|_| self.last_call == 0),
         };
         let major = |version: &str| version.split('.').next().map(str::to_owned);
@@ -369,7 +360,7 @@ impl Service {
         }
     }
 
-    /// Asks the cluster to stop what runs here, if there is one.
+    /// Asks the connected cluster, if any, to stop this node's resources.
     fn end(&mut self, now: Instant) {
         if self.ending.is_some() {
             return;
@@ -382,15 +373,15 @@ impl Service {
         self.send(server.connection, Answer::Notice(request));
     }
 
-    /// Ends although resources may run here.
+    /// Exits although resources may still be running.
     fn exit(&mut self, why: &str) {
         let text = format!("{why}: ending; its resources go on running");
         self.effects.push_back(Effect::Error(text));
         self.effects.push_back(Effect::Exit { may_restart: true });
     }
 
-    /// A cluster that relies on a watchdog would take this node for dead after that time, and start
-    /// its resources elsewhere.
+    /// A cluster that relies on a watchdog would presume this node dead after the timeout, and start its
+    /// resources elsewhere.
     fn check_watchdog(&mut self, now: Instant, timeout: Option<&str>) {
         let is_relied_on = timeout.and_then(cib_model::parse_ms).is_some_and(|ms| ms != 0);
         if !is_relied_on || matches!(self.ending, Some(Ending::Unfit)) {
@@ -409,7 +400,7 @@ impl Service {
         self.effects.push_back(Effect::Send(connection, answer));
     }
 
-    /// Tells all registered clients.
+    /// Notifies all registered clients.
     fn tell_all(&mut self, notice: &Notice) {
         for (connection, client) in &self.clients {
             if !client.name.is_empty() {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::proxied::acknowledgement;
 
-/// Plays the services of a Pacemaker cluster for the remote node `r1`.
+/// Mocks the services of a Pacemaker cluster for the remote node `r1`.
 fn answers(service: &str, message: &Doc) -> Vec<Doc> {
     let root = message.root();
     match service {
@@ -51,7 +51,7 @@ fn answers(service: &str, message: &Doc) -> Vec<Doc> {
     }
 }
 
-/// The response to a request, and what the services were asked for.
+/// Returns the response to a request, and the requests that the services received.
 fn play(request: Request) -> (Response, Vec<String>) {
     let (mut inquiry, mut step) = Inquiry::begin(request, None);
     let mut asked = Vec::new();

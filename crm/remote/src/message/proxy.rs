@@ -4,57 +4,49 @@ use cib_xml::{Doc, Node};
 
 use super::{Malformed, missing, number_or_0, required, set, set_text, text_of};
 
-/// A message of a session that a tool on the remote node has opened, or about the node's end.
+/// A message of a tool's session on the remote node, or about the node's shutdown.
 #[derive(Clone, Debug)]
 pub enum Proxied {
     /// A tool has connected to a service.
     New {
-        /// The session's name.
         session: String,
         /// The service: `cib_rw`, `attrd`, …
         service: String,
     },
-    /// A tool asks something.
+    /// A request from a tool.
     Request {
-        /// The session.
         session: String,
-        /// The number to be returned with the response.
+        /// Request id, echoed in the response.
         id: u32,
-        /// How the tool waits for the response: flags of the local protocol.
+        /// Local IPC flags that specify how the tool waits for the response.
         flags: u32,
         /// The tool's name.
         client: String,
-        /// The user who runs it.
+        /// The user running the tool.
         user: String,
-        /// The question.
         message: Doc,
     },
     /// The response to a request.
     Response {
-        /// The session.
         session: String,
-        /// The request's number.
+        /// The request id.
         id: u32,
-        /// The response.
         message: Doc,
     },
-    /// Something else for the tool.
+    /// An event for the tool.
     Event {
-        /// The session.
         session: String,
-        /// What it is told.
         message: Doc,
     },
     /// The session has ended.
     Destroy {
-        /// The session.
         session: String,
     },
-    /// The remote node wants to end: its resources are to be stopped.
+    /// The remote node wants to shut down and asks the cluster to stop its resources.
     ShutdownRequest,
-    /// They will be, and then the cluster disconnects.
+    /// The cluster will stop the resources and then disconnect.
     ShutdownAck,
-    /// They will not be, because the cluster does not manage the node: it need not wait.
+    /// The cluster does not manage the node and will not stop the resources, so the node need not wait.
     ShutdownNack,
 }
 
@@ -68,7 +60,7 @@ impl Proxied {
             Proxied::Response { session, .. } => ("response", session.as_str()),
             Proxied::Event { session, .. } => ("event", session.as_str()),
             Proxied::Destroy { session } => ("destroy", session.as_str()),
-            // Pacemaker recognizes a message about sessions by the presence of one.
+            // Pacemaker recognizes proxy messages by the presence of a session id.
             Proxied::ShutdownRequest => ("shutdown_req", "0"),
             Proxied::ShutdownAck => ("shutdown_ack", ""),
             Proxied::ShutdownNack => ("shutdown_nack", ""),

@@ -110,7 +110,7 @@ fn every_answer_is_read_as_it_was_written() {
             start_state: Some("standby".into()),
         }),
         Answer::Notice(Notice::Finished(Box::new(Finished {
-            // Who is told is a matter of the order.
+            // This flag is only part of the request.
             operation: Execution { notify_origin_only: false, ..execution() },
             code: 1,
             output: "a\nb".into(),

@@ -5,42 +5,38 @@ use crm_attributes::{Change, Dampening, Update};
 
 use crate::message::{Malformed, is_true, missing, required, set, set_text, text_of};
 
-/// The name of the service.
 pub const SERVICE: &str = "attrd";
 
-/// What a tool asks of the attribute manager. An empty node is the one that the tool runs on.
+/// A request to the attribute manager. An empty node name means the tool's own node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Change an attribute.
     Update {
-        /// The change.
         update: Update,
-        /// Instead of the name in `update`: change all attributes that match this regular expression.
+        /// If set, change all attributes that match this regular expression instead of the one named in
+        /// `update`.
         pattern: Option<String>,
         /// Whether the node is a remote one.
         is_remote: bool,
     },
-    /// Forget failures of resources.
+    /// Clear resource failures.
     ClearFailures {
-        /// On this node.
         node: String,
-        /// Of this resource; empty for all.
+        /// Empty for all resources.
         resource: String,
-        /// Of this operation; empty for all.
+        /// Empty for all operations.
         operation: String,
         /// The operation's interval, with its unit.
         interval: String,
     },
     /// Remove all attributes of a node.
     Forget {
-        /// The node.
         node: String,
     },
     /// The values of an attribute.
     Query {
-        /// The attribute.
         name: String,
-        /// Only this node's.
+        /// Filter by node.
         node: Option<String>,
     },
     /// Write all attributes to the CIB again.
@@ -48,7 +44,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("attrd_request");
         let root = doc.root_id();
@@ -93,10 +89,10 @@ impl Request {
         }
     }
 
-    /// Reads a message.
+    /// Parses a request.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed or unsupported.
     pub fn read(root: Node<'_>) -> Result<Request, Malformed> {
         let node = text_of(root, "attr_host");
         Ok(match required(root, "task")? {
@@ -171,17 +167,17 @@ fn read_update(root: Node<'_>, task: &str, name: &str, node: &str) -> Result<Upd
     })
 }
 
-/// The answer to [`Request::Query`]. All others are acknowledged.
+/// The reply to [`Request::Query`]. All other requests are only acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Values {
-    /// The attribute; `None` if there is none of this name.
+    /// `None` if the attribute does not exist.
     pub name: Option<String>,
     /// Nodes and their values.
     pub values: Vec<(String, Option<String>)>,
 }
 
 impl Values {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("attrd_reply");
         let root = doc.root_id();
@@ -200,12 +196,12 @@ impl Values {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a reply.
     ///
     /// # Errors
-    /// If it is something else.
+    /// If the message is not a query reply.
     pub fn read(root: Node<'_>) -> Result<Values, Malformed> {
-        // Earlier releases do not say what the answer is for.
+        // Older releases omit the subtype.
         let is_query = root.attr("subt").is_none_or(|subject| subject == "query");
         if required(root, "t")? != SERVICE || !is_query {
             return Err(missing(root, "t"));

@@ -1,4 +1,4 @@
-//! Messages of the service that keeps the CIB.
+//! Messages of the CIB service.
 
 use cib_store::{ErrorKind, Operation, Target};
 use cib_xml::{Doc, Node, Style};
@@ -7,9 +7,9 @@ use crate::message::{
     Malformed, is_true, missing, number, number_or_0, required, set, set_text, text_of,
 };
 
-/// The name of the service for reading and writing.
+/// Name of the read-write service.
 pub const SERVICE: &str = "cib_rw";
-/// The name of the service for reading only.
+/// Name of the read-only service.
 pub const SERVICE_TO_READ: &str = "cib_ro";
 
 /// Flags of an operation (`cib_callopt`).
@@ -25,7 +25,7 @@ mod option {
     pub(super) const FORCE: u32 = 0x10_0000;
 }
 
-/// What a tool asks about the CIB.
+/// A request to the CIB service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The first request of a connection.
@@ -33,11 +33,11 @@ pub enum Request {
         /// The tool's name.
         client: String,
     },
-    /// Whether to tell the tool about changes.
+    /// Subscribe to or unsubscribe from change notifications.
     Notify {
-        /// Which, such as `cib_diff_notify`.
+        /// Notification type, such as `cib_diff_notify`.
         kind: String,
-        /// Whether it wants to know.
+        /// True to subscribe.
         is_on: bool,
     },
     /// Read or change the CIB.
@@ -47,23 +47,22 @@ pub enum Request {
 /// An operation on the CIB.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// The number that the answer has to have.
+    /// Call id, echoed in the reply.
     pub id: i32,
-    /// The operation.
     pub operation: Operation,
     /// Whether to make the change even without quorum.
     pub force: bool,
-    /// Whether the tool waits for the answer. Otherwise it is an event, if it is wanted at all.
+    /// Whether the tool waits for the reply. Otherwise any reply is sent as an event.
     pub is_synchronous: bool,
-    /// Whether nobody wants the answer.
+    /// Whether the tool wants no reply.
     pub discards_answer: bool,
 }
 
 impl Request {
-    /// The message as it is sent.
+    /// Serializes the message.
     ///
     /// # Errors
-    /// In words, if Pacemaker has no such operation.
+    /// If Pacemaker has no such operation.
     pub fn to_doc(&self) -> Result<Doc, String> {
         let mut doc = Doc::new("cib_command");
         let root = doc.root_id();
@@ -84,10 +83,10 @@ impl Request {
         Ok(doc)
     }
 
-    /// Reads a message.
+    /// Parses a request.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed or unsupported.
     pub fn read(root: Node<'_>) -> Result<Request, Malformed> {
         Ok(match required(root, "cib_op")? {
             "register" => Request::Register { client: text_of(root, "cib_clientname") },
@@ -126,7 +125,7 @@ impl Call {
     fn read(root: Node<'_>, name: &str) -> Result<Call, Malformed> {
         let options: u32 = number_or_0(root, "cib_callopt")?;
         let has = |flag| options & flag != 0;
-        // Nothing here can try a change without making it.
+        // Dry runs are not supported through the proxy.
         if has(option::DRY_RUN) {
             return Err(missing(root, "cib_callopt"));
         }
@@ -149,7 +148,7 @@ impl Call {
                 target,
                 xml: xml()?,
                 allow_create: has(option::CAN_CREATE),
-                // Pacemaker always takes values such as `score++` as arithmetic.
+                // Pacemaker always evaluates values such as `score++` as arithmetic.
                 score: true,
             },
             "cib_delete" => match target {
@@ -172,7 +171,7 @@ impl Call {
     }
 }
 
-/// What an operation consists of in a message.
+/// The wire representation of an operation.
 struct Wire<'a> {
     /// The section or XPath expression; empty for the whole CIB.
     section: &'a str,
@@ -218,25 +217,24 @@ impl Wire<'_> {
     }
 }
 
-/// What the service answers. [`Request::Notify`] is acknowledged.
+/// A reply of the CIB service. [`Request::Notify`] is only acknowledged.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// To [`Request::Register`].
     Registered {
-        /// The name of the connection.
+        /// Identifies the connection.
         token: String,
     },
     /// To [`Request::Call`].
     Done {
-        /// The call's number.
         call: i32,
-        /// What the CIB has there, or why the operation was refused.
+        /// The output of the operation, or the error.
         result: Result<Option<Doc>, ErrorKind>,
     },
 }
 
 impl Answer {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("cib-reply");
         let root = doc.root_id();
@@ -259,10 +257,10 @@ impl Answer {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a reply.
     ///
     /// # Errors
-    /// If it is something else.
+    /// If the message is not a reply of this service.
     pub fn read(root: Node<'_>) -> Result<Answer, Malformed> {
         if root.attr("cib_op") == Some("register") {
             let token = required(root, "cib_clientid")?.to_owned();
@@ -278,7 +276,7 @@ impl Answer {
     }
 }
 
-/// Pacemaker's numbers for refusals: those of system errors, and from 201 on its own.
+/// Pacemaker's error codes: errno values, and its own codes from 201.
 const NUMBERS: [(u32, ErrorKind); 16] = [
     (6, ErrorKind::NoSuchItem),
     (11, ErrorKind::Busy),
@@ -299,7 +297,7 @@ const NUMBERS: [(u32, ErrorKind); 16] = [
     (1, ErrorKind::Denied),
 ];
 
-/// The number that Pacemaker's tools know a refusal by. 201 stands for all others.
+/// Maps an error to Pacemaker's code; 201 is the generic error.
 fn number_of(kind: ErrorKind) -> i64 {
     let known = NUMBERS.iter().find(|(_, known)| *known == kind);
     match kind {

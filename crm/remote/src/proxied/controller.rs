@@ -1,41 +1,38 @@
-//! Messages of the controller: what it knows about nodes.
+//! Controller messages: node information and state.
 
 use cib_xml::{Doc, Node};
 
 use crate::message::{Malformed, is_true, missing, number_or_0, required, set, set_text, text_of};
 
-/// The name of the service.
 pub const SERVICE: &str = "crmd";
 
-/// What a tool asks of the controller. It is acknowledged as far as the tool waits for a response;
-/// the reply is an event.
+/// A request to the controller. It is acknowledged if the tool waits for a response; the reply is sent as an
+/// event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// To be returned with the reply.
     pub reference: String,
-    /// The name under which the tool gets its reply.
+    /// The name to which the reply is addressed.
     pub sender: String,
-    /// What it asks for.
     pub command: Command,
 }
 
-/// See [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// The first message of a connection, which has no reply.
     Hello,
-    /// What is known of a node.
+    /// Query information about a node.
     Node {
-        /// Its id, or 0.
+        /// The node id, or 0.
         id: u32,
-        /// Its name; without both it is the node that the tool runs on.
+        /// The node name. With neither id nor name, the tool's own node is meant.
         name: Option<String>,
     },
     /// The cluster nodes.
     Nodes,
     /// The state of a controller.
     Ping {
-        /// The node; the DC if there is none.
+        /// The node; `None` for the DC.
         node: Option<String>,
     },
 }
@@ -52,7 +49,7 @@ impl Command {
 }
 
 impl Request {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = message("request", &self.reference, self.command.name());
         let root = doc.root_id();
@@ -79,10 +76,10 @@ impl Request {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a request.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed or unsupported.
     pub fn read(root: Node<'_>) -> Result<Request, Malformed> {
         let command = match required(root, "crm_task")? {
             "hello" => Command::Hello,
@@ -99,25 +96,23 @@ impl Request {
     }
 }
 
-/// A node, as far as it is known.
+/// Information about a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its id; 0 for a remote node.
+    /// 0 for a remote node.
     pub id: u32,
-    /// Its name.
     pub name: String,
     /// `member` or `lost`.
     pub state: String,
 }
 
-/// What a controller replies.
+/// The payload of a controller's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// To [`Command::Node`].
     Node {
-        /// The node; without a name if there is none.
+        /// The name is empty if the node does not exist.
         node: Member,
-        /// Whether it is a remote node.
         is_remote: bool,
         /// Whether the partition has quorum.
         has_quorum: bool,
@@ -140,12 +135,11 @@ pub struct Reply {
     pub to: String,
     /// The cluster node that replies.
     pub from: String,
-    /// What it says.
     pub answer: Answer,
 }
 
 impl Reply {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let task = match &self.answer {
             Answer::Node { .. } => "node-info",
@@ -189,10 +183,10 @@ impl Reply {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a reply.
     ///
     /// # Errors
-    /// If it is something else.
+    /// If the message is not a controller reply.
     pub fn read(root: Node<'_>) -> Result<Reply, Malformed> {
         let data = root.child("crm_xml").and_then(|holder| holder.children().next());
         let data = data.ok_or_else(|| missing(root, "crm_xml"))?;

@@ -1,22 +1,21 @@
-//! Messages of the fencer: its history.
+//! Fencer messages: the fencing history.
 
 use cib_xml::{Doc, Node};
 use crm_fencer::Record;
 
 use crate::message::{Malformed, missing, number, number_or_0, required, set, set_text, text_of};
 
-/// The name of the service.
 pub const SERVICE: &str = "stonith-ng";
 
 /// Flags of a call (`st_callopt`).
 mod option {
     /// The tool waits for the answer.
     pub(super) const SYNCHRONOUS: u32 = 0x1000;
-    /// The history is to be cleared, and not shown.
+    /// Clear the history instead of returning it.
     pub(super) const CLEANUP: u32 = 0x8_0000;
 }
 
-/// What a tool asks of the fencer.
+/// A request to the fencer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The first request of a connection.
@@ -24,31 +23,31 @@ pub enum Request {
         /// The tool's name.
         client: String,
     },
-    /// Whether to tell the tool about events.
+    /// Subscribe to or unsubscribe from events.
     Notify {
-        /// Which, such as `st_notify_fence`.
+        /// Event type, such as `st_notify_fence`.
         kind: String,
-        /// Whether it wants to know.
+        /// True to subscribe.
         is_on: bool,
     },
-    /// What has been fenced.
+    /// Query the fencing history.
     History {
-        /// The number that the answer has to have.
+        /// Call id, echoed in the reply.
         call: i32,
-        /// Only this node.
+        /// Filter by node.
         target: Option<String>,
     },
-    /// Forget what has been fenced. The answer is an empty history.
+    /// Clear the fencing history. The reply is an empty history.
     Forget {
-        /// The number that the answer has to have.
+        /// Call id, echoed in the reply.
         call: i32,
-        /// Only this node.
+        /// Filter by node.
         target: Option<String>,
     },
 }
 
 impl Request {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("stonith_command");
         let root = doc.root_id();
@@ -80,10 +79,10 @@ impl Request {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a request.
     ///
     /// # Errors
-    /// If it is not one of these messages.
+    /// If the message is malformed or unsupported.
     pub fn read(root: Node<'_>) -> Result<Request, Malformed> {
         Ok(match required(root, "st_op")? {
             "register" => Request::Register { client: text_of(root, "st_clientname") },
@@ -108,7 +107,7 @@ impl Request {
 const ACTIVATE: &str = "st_notify_activate";
 const DEACTIVATE: &str = "st_notify_deactivate";
 
-/// How an operation stands.
+/// State of a fencing operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
     /// In progress.
@@ -116,7 +115,6 @@ pub enum State {
     Pending,
     /// The node was fenced.
     Done,
-    /// It was not.
     Failed,
 }
 
@@ -127,17 +125,16 @@ pub struct Entry {
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
-    /// The node on which that was requested.
+    /// The requesting node.
     pub origin: String,
-    /// The program that requested it.
+    /// The requesting program.
     pub client: String,
-    /// The node that has carried it out.
+    /// The node that executed the operation.
     pub executor: String,
-    /// How it stands.
     pub state: State,
-    /// When it ended, in seconds since 1970.
+    /// End time in seconds since the epoch.
     pub at_s: u64,
-    /// Why it failed.
+    /// The failure reason.
     pub reason: String,
 }
 
@@ -161,25 +158,23 @@ impl From<Record> for Entry {
     }
 }
 
-/// What the fencer answers.
+/// A reply of the fencer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// To [`Request::Register`].
     Registered {
-        /// The name of the connection.
+        /// Identifies the connection.
         token: String,
     },
     /// To [`Request::History`] and [`Request::Forget`].
     History {
-        /// The call's number.
         call: i32,
-        /// What has been fenced.
         entries: Vec<Entry>,
     },
 }
 
 impl Answer {
-    /// The message as it is sent.
+    /// Serializes the message.
     pub fn to_doc(&self) -> Doc {
         let mut doc = Doc::new("st-reply");
         let root = doc.root_id();
@@ -219,17 +214,17 @@ impl Answer {
         doc
     }
 
-    /// Reads a message.
+    /// Parses a reply.
     ///
     /// # Errors
-    /// If it is something else.
+    /// If the message is not a fencer reply.
     pub fn read(root: Node<'_>) -> Result<Answer, Malformed> {
         if root.attr("st_op") == Some("register") {
             let token = required(root, "st_clientid")?.to_owned();
             return Ok(Answer::Registered { token });
         }
         let call = number(root, "st_callid")?;
-        // Without any entry there is no list.
+        // An empty history has no list element.
         let list = root.descendants().find(|element| element.name() == "st_history");
         let entries = list.into_iter().flat_map(Node::children).map(|element| {
             Ok(Entry {

@@ -1,19 +1,16 @@
-//! The service of a Systole cluster for its own tools: the frames that they exchange with the daemon on
-//! a cluster node, in hexadecimal digits.
+//! The proxied service for Systole's own tools: hex-encoded frames of the daemon's local protocol.
 
 use cib_xml::{Doc, Node};
 use crm_api::{Request, Response, exit};
 use membership_base::NodeId;
 
-/// The name of the service.
 pub const SERVICE: &str = "systole";
-/// The name under which a Systole cluster registers, so that a remote node knows that it has this
-/// service.
+/// The client name of a Systole cluster, from which a remote node learns that this service is available.
 pub const CLIENT: &str = "systole";
 
 const ELEMENT: &str = "systole_frame";
 
-/// A frame as a message.
+/// Wraps a frame in a message.
 pub fn wrap(frame: &[u8]) -> Doc {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digits = |byte: &u8| [byte >> 4, byte & 15].map(|n| char::from(DIGITS[usize::from(n)]));
@@ -24,7 +21,7 @@ pub fn wrap(frame: &[u8]) -> Doc {
     doc
 }
 
-/// The frame in a message; `None` if it is something else.
+/// Extracts the frame; `None` for any other message.
 pub fn unwrap(message: Node<'_>) -> Option<Vec<u8>> {
     let text = message.all_children().next().map(Node::text).unwrap_or_default().as_bytes();
     if message.name() != ELEMENT || !text.len().is_multiple_of(2) {
@@ -35,11 +32,11 @@ pub fn unwrap(message: Node<'_>) -> Option<Vec<u8>> {
     text.chunks_exact(2).map(byte).collect()
 }
 
-/// A request from the remote node `node` as one that a cluster node can carry out, which would take
-/// itself for the local node.
+/// Rewrites a request from the remote node `node` for execution on a cluster node, which would otherwise
+/// treat itself as the local node.
 ///
 /// # Errors
-/// The response, if it concerns the cluster node itself.
+/// The response to send instead, if the request concerns the cluster node itself.
 pub fn from_node(request: Request, node: &str) -> Result<Request, Response> {
     let or_here = |name: String| if name.is_empty() { node.to_owned() } else { name };
     Ok(match request {
@@ -76,7 +73,7 @@ pub fn from_node(request: Request, node: &str) -> Result<Request, Response> {
     })
 }
 
-/// A cluster node's response for a tool on the remote node `node`.
+/// Rewrites a cluster node's response for a tool on the remote node `node`.
 pub fn to_node(response: Response, node: &str) -> Response {
     match response {
         Response::Info(mut info) => {

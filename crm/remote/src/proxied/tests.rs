@@ -96,7 +96,7 @@ fn what_pacemakers_cibadmin_sends_is_understood() {
     let target = Target::Section("nodes".into());
     let xml = "<node id=\"1\"/>".into();
     assert_eq!(call.operation, Operation::Modify { target, xml, allow_create: true, score: true });
-    // To try something and to do it must not be the same.
+    // A dry run must not be executed as a real change.
     let trial = doc("<cib_command t='cib' cib_op='cib_erase' cib_callopt='4608'/>");
     assert!(cib::Request::read(trial.root()).is_err());
 }

@@ -1,4 +1,4 @@
-//! Calls of agents: from the cluster's order to its result.
+//! Agent calls, from the cluster's request to its result.
 
 use crm_executor::{Agent, Effect as Done, Operation, Report, Status, code};
 use membership_base::Instant;
@@ -6,12 +6,12 @@ use membership_base::Instant;
 use super::{Connection, Effect, KNOWN_MAX, Service, errno};
 use crate::message::{Answer, Execution, Finished, Notice, Resource};
 
-/// An order that is being carried out.
+/// An in-flight call.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     from: Connection,
     execution: Execution,
-    /// The latest result, and when it was new.
+    /// The latest result and the time at which it first occurred.
     last: Option<((Status, i32), Instant)>,
 }
 
@@ -39,7 +39,7 @@ impl Service {
         if is_busy { -errno::INPROGRESS } else { 0 }
     }
 
-    /// Takes an order. Returns the number of the call, and what is to be done; or an error.
+    /// Accepts a request. Returns the call id and the operation to execute, or an error.
     pub(super) fn call(
         &mut self,
         from: Connection,
@@ -51,7 +51,7 @@ impl Service {
         if self.calls.len() >= KNOWN_MAX {
             return (-errno::AGAIN, None);
         }
-        // The number is returned in a signed field, and 0 stands for none.
+        // The id is returned in a signed field, and 0 means none.
         self.last_call = if self.last_call >= i32::MAX as u32 { 1 } else { self.last_call + 1 };
         let call = self.last_call;
         let is_about_node = |(name, _): &&(String, String)| {
@@ -71,7 +71,7 @@ impl Service {
         if crm_executor::ends_monitors(&execution.action) {
             self.end_recurring(&execution.resource);
         } else if execution.interval_ms > 0 {
-            // The new one replaces it, and reports under its own number.
+            // The new call replaces an identical recurring one, and reports under its own id.
             let is_same = |old: &Call| {
                 old.is_recurring_of(&execution.resource)
                     && old.execution.action == execution.action
@@ -110,7 +110,7 @@ impl Service {
         0
     }
 
-    /// Reports all recurring operations of a resource as cancelled. The executor ends them.
+    /// Reports all recurring operations of a resource as cancelled. The executor cancels them.
     fn end_recurring(&mut self, resource: &str) {
         let ended: Vec<u32> = self
             .calls
@@ -121,7 +121,7 @@ impl Service {
         ended.into_iter().for_each(|number| self.cancelled(number));
     }
 
-    /// Ends all recurring operations; nobody is told.
+    /// Cancels all recurring operations without notifying any client.
     pub(super) fn end_all_recurring(&mut self, now: Instant) {
         let ended: Vec<Call> = self
             .calls
@@ -176,7 +176,7 @@ impl Service {
 
     fn report(&mut self, report: Report, is_new: bool) {
         let Report { operation, outcome, started, ran, queued, .. } = report;
-        // Whatever the cluster is not interested in any more is not in the table.
+        // Calls that the cluster no longer needs are not in the table.
         let Some(number) = operation.tag.parse().ok() else { return };
         if outcome.status == Status::Cancelled {
             return self.cancelled(number);

@@ -24,7 +24,7 @@ impl Rig {
         Rig { service, now: 0, sent: 0, runs, finished, notices, exit: None }
     }
 
-    /// One with a connected cluster, and a resource.
+    /// Creates a rig with a connected cluster and one resource.
     fn connected() -> Rig {
         let mut rig = Rig::new();
         rig.connect(FIRST);
@@ -50,7 +50,7 @@ impl Rig {
         self.effects()
     }
 
-    /// Carries out what is to be done; returns the result of a reply.
+    /// Executes the pending effects and returns the result of a reply.
     fn effects(&mut self) -> Option<i32> {
         let mut result = None;
         while let Some(effect) = self.service.poll_effect() {
@@ -99,7 +99,7 @@ impl Rig {
         self.ask(FIRST, Command::Execute(execution)).unwrap()
     }
 
-    /// The agent that was called last returns this.
+    /// Completes the last agent call with this code.
     fn ends(&mut self, code: i32) {
         let (run, _) = self.runs.pop().unwrap();
         self.input(Input::Finished { run, outcome: Outcome::done(code) });
@@ -111,7 +111,7 @@ impl Rig {
         self.effects();
     }
 
-    /// The results that the cluster was told since the last call.
+    /// The results sent to the cluster since the last call.
     fn told(&mut self) -> Vec<(String, i32, i32, u32)> {
         let told = self.finished.drain(..).map(|(_, finished)| finished);
         told.map(|f| (f.operation.action, f.status, f.code, f.call)).collect()
@@ -240,7 +240,7 @@ fn the_daemon_does_not_wait_for_a_cluster_that_is_not_there_or_says_no() {
     assert_eq!(unmanaged.exit, Some(true));
 }
 
-/// The cluster would start the resources elsewhere after that time.
+/// The cluster would start the resources elsewhere after the watchdog timeout.
 #[test]
 fn a_cluster_that_relies_on_a_watchdog_here_gets_its_resources_stopped() {
     let mut rig = Rig::connected();
