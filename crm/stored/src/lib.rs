@@ -47,7 +47,7 @@ pub struct Format {
     pub marker: &'static str,
     /// The version that this release writes. It reads all versions from 1 up to this one.
     pub version: u32,
-    /// What an operator can do about a newer version, other than install a newer release.
+    /// The operator's alternative to installing a newer release when the stored version is too new.
     alternative: &'static str,
 }
 
@@ -61,11 +61,8 @@ pub enum Error {
         path.display(), format.supported(), format.alternative
     )]
     Newer {
-        /// The marker.
         path: PathBuf,
-        /// The version in it.
         found: u32,
-        /// What this release supports.
         format: Format,
     },
     /// The marker does not contain a version, so the format is unknown.
@@ -76,17 +73,13 @@ pub enum Error {
         path.display(), format.supported()
     )]
     Damaged {
-        /// The marker.
         path: PathBuf,
-        /// What this release supports.
         format: Format,
     },
     /// The marker cannot be read.
     #[error("cannot read the format version in {}: {cause}", path.display())]
     Read {
-        /// The marker.
         path: PathBuf,
-        /// What the system reported.
         cause: io::Error,
     },
     /// The marker cannot be written.
@@ -96,9 +89,7 @@ pub enum Error {
         path.display()
     )]
     Write {
-        /// The marker.
         path: PathBuf,
-        /// What the system reported.
         cause: io::Error,
     },
 }
@@ -125,12 +116,12 @@ impl Format {
         let path = dir.join(self.marker);
         // The web server and `token create` may both be the first writer.
         let new = dir.join(format!(".{}.{}", self.marker, std::process::id()));
-        // A crash may have left one.
+        // A crash may have left a stale temporary file.
         let _ = fs::remove_file(&new);
         let replace = || {
             // `create_new` does not follow a symbolic link.
             let mut file = File::options().write(true).create_new(true).open(&new)?;
-            // Root also writes it for the web server's user, whatever the umask is.
+            // Override the umask: root also writes the marker for the web server's user.
             file.set_permissions(Permissions::from_mode(0o644))?;
             writeln!(file, "{}", self.version)?;
             file.sync_all()?;
