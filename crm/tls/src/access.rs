@@ -1,4 +1,4 @@
-//! How a node proves that it may connect, and what it demands of the other side.
+//! TLS credentials and peer verification settings.
 
 use std::ffi::CString;
 use std::fs;
@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 use crm_settings::environment::Environment;
 use zeroize::Zeroizing;
 
-/// Where the key is unless configured otherwise.
+/// Default key path.
 const KEY_FILE: &str = "/etc/pacemaker/authkey";
-/// Where it was in old releases of Pacemaker, and still is on nodes from that time.
+/// Key path of old Pacemaker releases, still used on nodes installed with them.
 const OLD_KEY_FILE: &str = "/etc/corosync/authkey";
-/// No key has more; a larger file is something else.
+/// Maximum key size; a larger file is not a key.
 const KEY_MAX: u64 = 64 << 10;
 
-/// The settings of a node for connections between clusters and remote nodes. The files are read for each
-/// connection, so that what is renewed is used at once.
+/// A node's settings for connections between clusters and remote nodes. The files are read for each
+/// connection, so renewed credentials take effect immediately.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     key: Option<PathBuf>,
@@ -35,7 +35,7 @@ struct Certificates {
     revoked: Option<PathBuf>,
 }
 
-/// The files of [`Certificates`] as GnuTLS takes them.
+/// The paths of [`Certificates`] in the form that GnuTLS expects.
 pub(crate) struct CertificateFiles {
     pub(crate) authority: CString,
     pub(crate) own: CString,
@@ -44,7 +44,7 @@ pub(crate) struct CertificateFiles {
 }
 
 impl Access {
-    /// The settings in the environment file.
+    /// Reads the settings from the environment file.
     pub fn new(environment: &Environment) -> Access {
         let file = |name| environment.get(name).map(PathBuf::from);
         let certificates = || {
@@ -98,14 +98,14 @@ impl Access {
         }))
     }
 
-    /// Which ciphers and methods are possible.
+    /// The priority string that selects the allowed ciphers and key exchange methods.
     pub(crate) fn priorities(&self) -> Result<CString, String> {
         let chosen = self.priorities.as_deref().unwrap_or("NORMAL");
         CString::new(format!("{chosen}:+DHE-PSK:+PSK"))
             .map_err(|_| "PCMK_tls_priorities has a NUL character".to_owned())
     }
 
-    /// The shortest prime that is accepted from the other side, 0 for the library's limit.
+    /// Minimum size of the peer's Diffie-Hellman prime; 0 for the library's default.
     pub(crate) fn prime_bits_min(&self) -> u32 {
         self.prime_bits_min
     }

@@ -11,23 +11,23 @@ use tokio::net::TcpStream;
 use crate::access::Access;
 use crate::session::{Fault, Session, Side};
 
-/// How much may wait for a peer that does not read. A single message may be larger.
+/// Maximum size of the send buffer. A single message may be larger.
 const WAITING_MAX: usize = 32 << 20;
-/// When a connection counts as congested.
+/// Send buffer size at which a connection counts as congested.
 const CONGESTED: usize = 1 << 20;
-/// After this time without any sign of the peer's host, the connection counts as broken. The host's
-/// kernel answers, so neither a busy nor a hanging program is mistaken for a lost one.
+/// Keepalive timeout. The peer's kernel answers the probes, so a busy or hung process is not mistaken for a
+/// lost host.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const CHECK_KEY: &str = "check that /etc/pacemaker/authkey is the same on both";
 
-/// Why a connection could not be made, or has ended. The text continues a sentence about the peer.
+/// Reason why a connection failed or ended. The text continues a sentence about the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The key, certificates or settings on this side cannot be used.
+    /// The local key, certificates or settings are unusable.
     #[error("{0}")]
     Unprepared(String),
-    /// The two sides do not have the same key, or do not accept each other's certificate.
+    /// The keys differ, or a certificate was rejected.
     #[error("{0}")]
     Refused(String),
     /// The peer does not speak the protocol.
@@ -39,10 +39,10 @@ pub enum Failure {
     /// The network has failed.
     #[error("the connection has broken: {0}")]
     Broken(String),
-    /// The peer does not read what it is sent.
+    /// The peer does not read, and the send buffer is full.
     #[error("it does not read what it is sent")]
     Stuck,
-    /// What only the user of the connection can know.
+    /// An error raised by the connection's user.
     #[error("{0}")]
     Other(String),
 }
@@ -82,9 +82,9 @@ impl From<Fault> for Failure {
     }
 }
 
-/// A connection to a peer that has proved who it is.
+/// A connection to an authenticated peer.
 ///
-/// Everything that waits is [`Connection::next`]: what is sent leaves while it runs.
+/// [`Connection::next`] drives the I/O: queued messages are sent while it is awaited.
 pub struct Connection {
     stream: TcpStream,
     session: Session,
@@ -94,10 +94,10 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// For the side that has connected; `limit` is the size of the largest message to accept.
+    /// Performs the client handshake. `limit` is the maximum size of an incoming message.
     ///
     /// # Errors
-    /// Why the two sides do not belong together. There is no time limit.
+    /// If the handshake fails. There is no timeout.
     pub async fn connect(
         stream: TcpStream,
         access: Access,
@@ -106,7 +106,7 @@ impl Connection {
         Connection::shake_hands(stream, access, limit, Side::Client).await
     }
 
-    /// For the side that was connected to.
+    /// Performs the server handshake.
     ///
     /// # Errors
     /// As for [`Connection::connect`].
@@ -132,12 +132,12 @@ impl Connection {
         let mut connection = Connection { stream, session, frames: Reader::new(limit), sent: 0 };
         match connection.agree().await {
             Ok(()) => Ok(connection),
-            // Pacemaker hangs up without a word if it has another key.
+            // Pacemaker closes the connection without an alert if its key differs.
             Err(Failure::Closed) if side == Side::Client => Err(Failure::Refused(format!(
                 "it has closed the connection during the TLS handshake; {CHECK_KEY}"
             ))),
             Err(failure) => {
-                // What is left to send is an alert with the reason. Nobody may be there to read it.
+                // Try to send the remaining alert with the reason. The peer may already be gone.
                 let _ = connection.stream.try_write(connection.session.outgoing());
                 Err(failure)
             }
@@ -148,17 +148,17 @@ impl Connection {
         while !self.session.handshake()? {
             self.exchange().await?;
         }
-        // The last part of the handshake is for the peer, who waits for it.
+        // Flush the last handshake message, which the peer is waiting for.
         while !self.session.outgoing().is_empty() {
             self.exchange().await?;
         }
         Ok(())
     }
 
-    /// Sends a message as soon as possible.
+    /// Queues a message for sending.
     ///
     /// # Errors
-    /// If too much waits already.
+    /// If the send buffer is full.
     pub fn send(&mut self, xml: &str) -> Result<(), Failure> {
         if self.session.outgoing().len() > WAITING_MAX {
             return Err(Failure::Stuck);
@@ -170,15 +170,15 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether so much waits for the peer that less urgent messages should be held back.
+    /// Backpressure signal: whether less urgent messages should be held back.
     pub fn is_congested(&mut self) -> bool {
         self.session.outgoing().len() > CONGESTED
     }
 
-    /// Waits for the next message. Nothing is lost if the wait is given up.
+    /// Waits for the next message. Cancel-safe.
     ///
     /// # Errors
-    /// The reason for which there will be none.
+    /// If the connection has ended or failed.
     pub async fn next(&mut self) -> Result<String, Failure> {
         loop {
             if let Some(message) = self.frames.next()? {
@@ -186,17 +186,17 @@ impl Connection {
             }
             match self.session.read()? {
                 Some(data) => self.frames.receive(&data),
-                // The library has stopped after a message of its own.
+                // GnuTLS returned early after a TLS control message.
                 None if self.session.has_unread() => {}
                 None => self.exchange().await?,
             }
         }
     }
 
-    /// Ends the connection in an orderly way, once everything has been sent.
+    /// Flushes the send buffer and closes the connection gracefully.
     pub async fn close(mut self) {
         self.session.end();
-        // Nothing is read any more: a peer that only sends would fill the memory.
+        // Stop reading: a peer that only sends would exhaust memory.
         while !self.session.outgoing().is_empty() && self.stream.writable().await.is_ok() {
             match unless_busy(self.stream.try_write(self.session.outgoing())) {
                 Ok(written) => self.session.sent(written.unwrap_or_default()),
@@ -205,7 +205,7 @@ impl Connection {
         }
     }
 
-    /// Waits until the network takes or has something, and lets it.
+    /// Waits until the socket is readable or writable, and transfers data.
     async fn exchange(&mut self) -> io::Result<()> {
         let interest = match self.session.outgoing() {
             [] => Interest::READABLE,
@@ -234,7 +234,7 @@ fn unless_busy(result: io::Result<usize>) -> io::Result<Option<usize>> {
     }
 }
 
-/// Has the kernel find out whether the peer's host is still there.
+/// Enables TCP keepalive to detect a dead peer host.
 fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let pause = SILENCE_MAX / 6;

@@ -1,12 +1,12 @@
-//! The functions of GnuTLS that are needed, from the system's library.
+//! Bindings to the system's GnuTLS library.
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::sync::OnceLock;
 
-/// Its version for linking, which has not changed since GnuTLS 3.4 of 2015.
+/// The soname, unchanged since GnuTLS 3.4 (2015).
 const LIBRARY: &CStr = c"libgnutls.so.30";
 
-/// `gnutls_session_t`, or the credentials of one of the kinds.
+/// `gnutls_session_t`, or a credentials handle of any type.
 pub(crate) type Handle = *mut c_void;
 
 /// `gnutls_datum_t`.
@@ -38,11 +38,11 @@ pub(crate) const AGAIN: c_int = -28;
 pub(crate) const NO_CREDENTIALS: c_int = -32;
 pub(crate) const INTERRUPTED: c_int = -52;
 pub(crate) const PREMATURE_END: c_int = -110;
-/// The same during the handshake.
+/// Premature termination during the handshake.
 pub(crate) const HUNG_UP: c_int = -328;
 pub(crate) const NOT_VERIFIED: c_int = -348;
 
-/// Bits that say why a certificate is not accepted.
+/// Certificate verification status bits.
 pub(crate) const REVOKED: c_uint = 1 << 5;
 pub(crate) const EXPIRED: c_uint = 1 << 10;
 
@@ -125,9 +125,9 @@ pub(crate) fn functions() -> Result<&'static Functions, String> {
 }
 
 impl Functions {
-    /// The library's own words for an error.
+    /// GnuTLS's message for an error code.
     pub(crate) fn describe(&self, error: c_int) -> String {
-        // SAFETY: it takes any number, and returns a constant text or none.
+        // SAFETY: the function accepts any code and returns a static string or null.
         text(unsafe { (self.strerror)(error) })
     }
 
@@ -142,6 +142,6 @@ fn text(constant: *const c_char) -> String {
     if constant.is_null() {
         return "unknown error".to_owned();
     }
-    // SAFETY: it is a constant text of the library, which is never closed.
+    // SAFETY: the pointer is a static string in the library, which is never unloaded.
     unsafe { CStr::from_ptr(constant) }.to_string_lossy().into_owned()
 }

@@ -1,10 +1,9 @@
-//! Connections between a cluster and its remote nodes: TLS over TCP that carries the frames of
-//! [`crm_remote`], for both sides.
+//! Client and server connections between a cluster and its remote nodes: [`crm_remote`] frames over TLS.
 //!
-//! Both sides prove with a shared key, `/etc/pacemaker/authkey`, that they belong together, or with
-//! certificates. TLS is that of GnuTLS, as Pacemaker's is: rustls has no shared keys, and OpenSSL only
-//! takes those of up to 512 bytes, while Pacemaker's documentation makes them with 4096. The library is
-//! loaded when the first connection is made, so nothing else depends on it.
+//! Both sides authenticate with a pre-shared key, `/etc/pacemaker/authkey`, or with certificates. Like
+//! Pacemaker, this crate uses GnuTLS: rustls does not support pre-shared keys, and OpenSSL limits them to 512
+//! bytes, while Pacemaker's documentation generates 4096-byte keys. The library is loaded on the first
+//! connection, so nothing else depends on it.
 
 mod access;
 mod connection;

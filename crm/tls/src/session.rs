@@ -1,4 +1,4 @@
-//! A TLS session on buffers: what goes over the network is taken from it and given to it.
+//! A TLS session on in-memory buffers; the caller performs the network I/O.
 
 use std::ffi::{c_char, c_int, c_uint, c_void};
 use std::ptr::{NonNull, null, null_mut};
@@ -9,70 +9,67 @@ use zeroize::Zeroizing;
 use crate::access::{Access, CertificateFiles};
 use crate::gnutls::{self, Datum, Functions, Handle, functions};
 
-/// The size of the buffer for what is received: that of the largest TLS record.
+/// Receive buffer size: the maximum size of a TLS record.
 const RECORD_MAX: usize = 16 << 10;
 
-/// Which side of a connection this is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// It has connected.
     Client,
-    /// It was connected to.
     Server,
 }
 
-/// Why a session cannot go on.
+/// A fatal session error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The other side has ended it.
+    /// The peer closed the session.
     Ended,
-    /// The other side does not accept the key or certificate, with its alert.
+    /// The peer rejected the key or certificate, with this alert.
     Refused(String),
-    /// The other side's certificate is not accepted, for this reason.
+    /// The peer's certificate was rejected, for this reason.
     NotTrusted(&'static str),
-    /// One side has only a key, and the other one accepts only certificates.
+    /// One side has only a key, and the other accepts only certificates.
     NothingInCommon,
-    /// Anything else, in the library's words.
+    /// Any other error, with GnuTLS's message.
     Other(String),
 }
 
-/// What the library's callbacks work on.
+/// State shared with the GnuTLS callbacks.
 struct Buffers {
     session: Handle,
     functions: &'static Functions,
     /// Received, and not read by the library yet.
     incoming: Vec<u8>,
-    /// How much of it the library has read.
+    /// Number of bytes of `incoming` that GnuTLS has consumed.
     read: usize,
-    /// Whether nothing more will be received.
+    /// Whether the input has reached end of file.
     is_over: bool,
     outgoing: Vec<u8>,
-    /// For a server, which is asked for it.
+    /// The pre-shared key for the server's lookup callback.
     key: Option<Zeroizing<Vec<u8>>>,
 }
 
 pub(crate) struct Session {
-    /// Owned. It is reached by pointer because the library's callbacks change it while a method runs.
+    /// Owned. A raw pointer, because the callbacks mutate the buffers while a method runs.
     buffers: NonNull<Buffers>,
     handle: Handle,
     functions: &'static Functions,
-    /// With the functions that free them.
+    /// Each handle with its destructor.
     credentials: Vec<(Handle, unsafe extern "C" fn(Handle))>,
 }
 
-// SAFETY: a session may be used by any thread, but only by one at a time, and all methods that use it
-// take `&mut self`. The buffers are reached through it only.
+// SAFETY: a GnuTLS session may be used by any thread, one at a time, and all methods that use it take `&mut
+// self`. The buffers are reachable only through the session.
 unsafe impl Send for Session {}
 
 impl Session {
-    /// A new session. Reads files.
+    /// Creates a session, reading the credential files.
     ///
     /// # Errors
-    /// What cannot be used, and why.
+    /// If a file or setting is unusable.
     pub(crate) fn new(side: Side, access: &Access) -> Result<Session, String> {
         let functions = functions()?;
         let certificates = access.certificates()?;
-        // As with Pacemaker: whose certificate was revoked may still have the key.
+        // As in Pacemaker: a peer with a revoked certificate may still have the key.
         let key = match &certificates {
             Some(_) if side == Side::Server => None,
             _ => access.key()?,
@@ -83,7 +80,7 @@ impl Session {
                 Side::Server => gnutls::SERVER,
             };
         let mut handle = null_mut();
-        // SAFETY: it writes the new session to the pointer.
+        // SAFETY: the pointer is valid for writing the new session.
         check(functions, unsafe { (functions.init)(&raw mut handle, flags) }, "a new session")?;
         let server_key = if side == Side::Server { key.clone() } else { None };
         let buffers = Box::new(Buffers {
@@ -99,12 +96,12 @@ impl Session {
         let mut session = Session { buffers, handle, functions, credentials: Vec::new() };
         session.connect_buffers();
         let priorities = access.priorities()?;
-        // SAFETY: the text is copied, and the place of an error is not asked for.
+        // SAFETY: the string is copied, and the error position is not requested.
         let set =
             unsafe { (functions.priority_set_direct)(handle, priorities.as_ptr(), null_mut()) };
         check(functions, set, "PCMK_tls_priorities")?;
         if side == Side::Client && access.prime_bits_min() > 0 {
-            // SAFETY: it sets a number.
+            // SAFETY: the call only sets an integer option.
             unsafe { (functions.dh_set_prime_bits)(handle, access.prime_bits_min()) };
         }
         if let Some(mut key) = key {
@@ -172,7 +169,7 @@ impl Session {
         let named = |set: c_int, file: &std::ffi::CStr| {
             check(functions, set, &file.to_string_lossy()).map(|_| set)
         };
-        // SAFETY: all are names of files that end with a NUL.
+        // SAFETY: all paths are NUL-terminated.
         let authorities = unsafe {
             let file = files.authority.as_ptr();
             (functions.certificate_set_x509_trust_file)(credentials, file, gnutls::PEM)
@@ -194,7 +191,7 @@ impl Session {
             (functions.certificate_set_x509_key_file)(credentials, own, key, gnutls::PEM)
         };
         named(set, &files.own)?;
-        // SAFETY: no name is compared: the authority is the cluster's own, as with Pacemaker.
+        // SAFETY: the host name is null and thus not checked. As in Pacemaker, the CA is the cluster's own.
         unsafe {
             (functions.session_set_verify_cert)(self.handle, null(), 0);
             if side == Side::Server {
@@ -211,7 +208,7 @@ impl Session {
         free: unsafe extern "C" fn(Handle),
     ) -> Result<Handle, String> {
         let mut credentials = null_mut();
-        // SAFETY: it writes the new credentials to the pointer.
+        // SAFETY: the pointer is valid for writing the new credentials.
         let allocated = unsafe { allocate(&raw mut credentials) };
         check(self.functions, allocated, "new credentials")?;
         self.credentials.push((credentials, free));
@@ -225,12 +222,12 @@ impl Session {
     }
 
     fn buffers(&mut self) -> &mut Buffers {
-        // SAFETY: nobody else has them: the library's callbacks run only within its functions, and no
-        // reference is kept during those.
+        // SAFETY: access is exclusive: callbacks run only within GnuTLS calls, and no reference is held
+        // across those.
         unsafe { self.buffers.as_mut() }
     }
 
-    /// Adds what came from the network; nothing if the other side has closed the connection.
+    /// Appends received bytes; an empty slice signals end of file.
     pub(crate) fn receive(&mut self, bytes: &[u8]) {
         let buffers = self.buffers();
         buffers.is_over |= bytes.is_empty();
@@ -247,48 +244,48 @@ impl Session {
         buffers.read < buffers.incoming.len()
     }
 
-    /// What has to be sent over the network.
+    /// The bytes waiting to be sent.
     pub(crate) fn outgoing(&mut self) -> &[u8] {
         &self.buffers().outgoing
     }
 
-    /// The first bytes of [`Session::outgoing`] have been sent.
+    /// Removes the first `count` bytes of [`Session::outgoing`] after they have been sent.
     pub(crate) fn sent(&mut self, count: usize) {
         let outgoing = &mut self.buffers().outgoing;
         outgoing.drain(..count);
-        // A large message must not occupy its memory for the rest of the connection.
+        // Release the memory of a large message.
         if outgoing.is_empty() {
             *outgoing = Vec::new();
         }
     }
 
-    /// Continues the handshake; returns whether it is complete. The other side is told of a failure.
+    /// Continues the handshake and returns whether it is complete. On failure, sends an alert to the peer.
     pub(crate) fn handshake(&mut self) -> Result<bool, Fault> {
-        // SAFETY: the session is complete.
+        // SAFETY: the session is fully initialized.
         let result = unsafe { (self.functions.handshake)(self.handle) };
         let outcome = self.outcome(result as isize).map(|done| done.is_some());
         if matches!(outcome, Err(Fault::NotTrusted(_) | Fault::NothingInCommon | Fault::Other(_))) {
-            // SAFETY: as above. If there is no alert for it, there is nothing to say.
+            // SAFETY: as above. Nothing is sent if the error has no matching alert.
             unsafe { (self.functions.alert_send_appropriate)(self.handle, result) };
         }
         outcome
     }
 
-    /// Encrypts data, as a TLS record of its own if it is not longer than one can be.
+    /// Encrypts data, as a separate TLS record if it fits into one.
     pub(crate) fn send(&mut self, mut data: &[u8]) -> Result<(), Fault> {
         while !data.is_empty() {
             // SAFETY: the pointer and the length are those of the slice.
             let sent = unsafe {
                 (self.functions.record_send)(self.handle, data.as_ptr().cast(), data.len())
             };
-            // It never has to be tried again, because the buffer takes everything.
+            // No retry is needed, because the buffer accepts all data.
             let sent = self.outcome(sent)?.unwrap_or_default();
             data = data.get(sent..).unwrap_or_default();
         }
         Ok(())
     }
 
-    /// Decrypts what was received, one record at a time; `None` if there is no whole one.
+    /// Decrypts one received record; `None` if no complete record is available.
     pub(crate) fn read(&mut self) -> Result<Option<Vec<u8>>, Fault> {
         let mut record = vec![0; RECORD_MAX];
         // SAFETY: the pointer and the length are those of the vector.
@@ -305,13 +302,13 @@ impl Session {
         }
     }
 
-    /// Says that nothing more will be sent.
+    /// Closes the sending direction.
     pub(crate) fn end(&mut self) {
-        // SAFETY: the session is complete. It has ended in any case, so the result does not matter.
+        // SAFETY: the session is fully initialized. It is closing anyway, so the result is ignored.
         unsafe { (self.functions.bye)(self.handle, gnutls::WRITE_ONLY) };
     }
 
-    /// What the result of a function means; `None` if it waits for data.
+    /// Interprets a GnuTLS return value; `None` if more data is needed.
     fn outcome(&mut self, result: isize) -> Result<Option<usize>, Fault> {
         if let Ok(count) = usize::try_from(result) {
             return Ok(Some(count));
@@ -322,7 +319,7 @@ impl Session {
             gnutls::PREMATURE_END | gnutls::HUNG_UP => Err(Fault::Ended),
             gnutls::NO_CREDENTIALS => Err(Fault::NothingInCommon),
             gnutls::NOT_VERIFIED => {
-                // SAFETY: the session is complete.
+                // SAFETY: the session is fully initialized.
                 let why = unsafe { (self.functions.session_get_verify_cert_status)(self.handle) };
                 Err(Fault::NotTrusted(if why & gnutls::REVOKED != 0 {
                     "was revoked (PCMK_crl_file)"
@@ -333,11 +330,11 @@ impl Session {
                 }))
             }
             gnutls::FATAL_ALERT => {
-                // SAFETY: the session is complete.
+                // SAFETY: the session is fully initialized.
                 let alert = unsafe { (self.functions.alert_get)(self.handle) };
                 Err(Fault::Refused(self.functions.alert(alert)))
             }
-            // SAFETY: it takes any number.
+            // SAFETY: the function accepts any error code.
             _ if unsafe { (self.functions.error_is_fatal)(error) } == 0 => Ok(None),
             _ => Err(Fault::Other(self.functions.describe(error))),
         }
@@ -346,7 +343,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // SAFETY: each of them is released once: the session first, as it uses the others.
+        // SAFETY: each handle is released once, the session first because it uses the others.
         unsafe {
             (self.functions.deinit)(self.handle);
             for (credentials, free) in self.credentials.drain(..) {
@@ -364,10 +361,10 @@ fn check(functions: &Functions, result: c_int, what: &str) -> Result<(), String>
     Ok(())
 }
 
-/// Takes what the library sends.
+/// Transport callback: buffers outgoing data.
 unsafe extern "C" fn push(buffers: Handle, data: *const c_void, length: usize) -> isize {
-    // SAFETY: the first argument is what was set as the transport's pointer, nobody else uses it while
-    // the library runs, and the others describe what is to be sent.
+    // SAFETY: the first argument is the transport pointer, which is not otherwise used during a GnuTLS call.
+    // The other arguments describe the data to send.
     let (buffers, data) = unsafe {
         (&mut *buffers.cast::<Buffers>(), std::slice::from_raw_parts(data.cast::<u8>(), length))
     };
@@ -375,16 +372,16 @@ unsafe extern "C" fn push(buffers: Handle, data: *const c_void, length: usize) -
     length as isize
 }
 
-/// Gives the library what was received.
+/// Transport callback: supplies received data.
 unsafe extern "C" fn pull(buffers: Handle, data: *mut c_void, length: usize) -> isize {
-    // SAFETY: as for `push`; the others describe the room for what was received.
+    // SAFETY: as for `push`; the other arguments describe the destination buffer.
     let (buffers, data) = unsafe {
         (&mut *buffers.cast::<Buffers>(), std::slice::from_raw_parts_mut(data.cast::<u8>(), length))
     };
     let waiting = buffers.incoming.get(buffers.read..).unwrap_or_default();
     let count = waiting.len().min(length);
     if count == 0 && !buffers.is_over {
-        // SAFETY: it sets a number in the session that calls.
+        // SAFETY: the call only sets the errno of the calling session.
         unsafe { (buffers.functions.transport_set_errno)(buffers.session, libc::EAGAIN) };
         return -1;
     }
@@ -393,22 +390,21 @@ unsafe extern "C" fn pull(buffers: Handle, data: *mut c_void, length: usize) -> 
     count as isize
 }
 
-/// Tells the library whether there is something to read; it never waits.
+/// Transport callback: reports whether data is available, without blocking.
 unsafe extern "C" fn has_data(buffers: Handle, _milliseconds: c_uint) -> c_int {
     // SAFETY: as for `push`.
     let buffers = unsafe { &*buffers.cast::<Buffers>() };
     c_int::from(buffers.read < buffers.incoming.len() || buffers.is_over)
 }
 
-/// Gives the library the key with which the other side has to have logged in, whatever name it uses.
+/// Server callback: supplies the pre-shared key, regardless of the client's identity.
 unsafe extern "C" fn find_key(session: Handle, _name: *const c_char, key: *mut Datum) -> c_int {
     let Ok(functions) = functions() else { return -1 };
-    // SAFETY: the session's pointer was set to its buffers, and nobody else uses them while the library
-    // runs.
+    // SAFETY: the session pointer refers to its buffers, which are not otherwise used during a GnuTLS call.
     let buffers = unsafe { &*(functions.session_get_ptr)(session).cast::<Buffers>() };
     let Some(known) = &buffers.key else { return -1 };
-    // SAFETY: the library releases the copy with the allocator of the C library, which is what it
-    // uses unless a program sets another one. The copy is as long as the key.
+    // SAFETY: GnuTLS frees the copy with the C allocator, unless a program installs another one. The copy has
+    // the length of the key.
     unsafe {
         let copy = libc::malloc(known.len()).cast::<u8>();
         if copy.is_null() {

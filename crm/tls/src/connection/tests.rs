@@ -28,8 +28,7 @@ fn with_key(file: &Path, priorities: &str) -> Access {
     Access::new(&environment)
 }
 
-/// A node with a key, and with one of the certificates in `tests/certificates`. These are for tests only, and
-/// trusted by nobody.
+/// A node with a key and one of the test-only certificates in `tests/certificates`.
 fn with_certificate(key: &Path, name: &str) -> Access {
     let mut environment = Environment::default();
     environment.set("PCMK_authkey_location", &key.to_string_lossy());
