@@ -1,5 +1,5 @@
-//! IP addresses that this host loses are noticed at once: the monitors of their resources run then.
-//! Which these are, and how often they run, is decided by the executor.
+//! Detects the loss of local IP addresses and triggers the monitors of the affected resources. The executor
+//! selects and rate-limits those monitors.
 
 use std::convert::Infallible;
 use std::thread;
@@ -13,10 +13,10 @@ use tracing::{debug, warn};
 use crate::panics;
 use crate::queue::{Incoming, Sender};
 
-/// The pause after events were missed, usually because there were too many.
+/// Backoff after missed events, usually caused by an overflow.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reports losses from now on. If that is not possible, the monitors have to do.
+/// Starts reporting lost addresses. If that fails, detection falls back to the recurring monitors.
 pub(crate) fn watch(sender: Sender) {
     const EFFECT: &str = "a lost IP address is only noticed when its monitor is due";
     let work = move || {
@@ -32,11 +32,11 @@ fn report(sender: &Sender) -> Result<Infallible, Error> {
     let check = |suspect| sender.send_from_thread(Incoming::Node(Input::CheckNow(suspect)));
     loop {
         let mut losses = Losses::open()?;
-        // Nobody knows what was lost before.
+        // Addresses may have been lost before the watch started.
         check(Suspect::AnyAddress);
         let reason = loop {
-            // Kernels and drivers differ in what they say about an interface. If a library cannot cope with
-            // that, it must not end the daemon, again and again.
+            // Interface messages vary between kernels and drivers. A library panic on one of them must not
+            // put the daemon in a crash loop.
             match panics::contain(|| losses.wait()) {
                 Ok(Ok(lost)) => lost.into_iter().map(Suspect::Address).for_each(check),
                 Ok(Err(error)) => break error.to_string(),

@@ -1,6 +1,6 @@
-//! Resource agents as processes: OCF, LSB, and fence devices as resources.
+//! Runs resource agents as processes: OCF, LSB, and fence devices as resources.
 //!
-//! Environment and exit codes: OCF Resource Agent API 1.1; additions by clusters: Pacemaker
+//! The environment and exit codes follow OCF Resource Agent API 1.1, with the additions in Pacemaker
 //! Administration, "OCF Resource Agents".
 
 use std::collections::BTreeSet;
@@ -25,17 +25,16 @@ use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
 use crate::{Log, bundles, complaints, fence, systemd, tasks};
 
-/// Where agents keep what must not outlive a boot (`HA_RSCTMP`). Usually, systemd makes it.
+/// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const TEMPORARY: &str = "/run/resource-agents";
-/// The provider whose agents are part of this program.
+/// The provider of the built-in agents.
 const NATIVE_PROVIDER: &str = "systole";
 
-/// How long an agent may take to print its metadata, which delays the result of its first
-/// operation.
+/// Timeout of a metadata call, which delays the result of the agent's first operation.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When an operation that has not ended is logged for the first time. Each further time takes as long as
-/// all before.
+/// Delay before a still running operation is first logged. Later reminders follow each time the elapsed time
+/// doubles.
 const FIRST_REMINDER: Duration = Duration::from_secs(5);
 
 /// Runs resource agents.
@@ -83,9 +82,9 @@ impl Agents {
         kill
     }
 
-    /// Runs the agent and waits until it exits. If that takes long, the log says what is waited for.
+    /// Runs the agent and waits until it exits, logging reminders if it is slow.
     pub(crate) async fn run(&self, operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
-        // Nothing waits for a recurring operation.
+        // Recurring operations block nothing, so they need no reminders.
         if operation.interval_ms > 0 {
             return self.call(operation, kill).await;
         }
@@ -112,7 +111,7 @@ impl Agents {
             let with_executor = move || bundles::with_executor(params);
             match self.errands.answer(with_executor).await.flatten() {
                 Ok(params) => operation.params = params,
-                // Other nodes may be able to.
+                // This error is local; other nodes may still run the resource.
                 Err(reason) => return Outcome::broken(Status::Done, code::ARGS, reason),
             }
         }
@@ -134,7 +133,7 @@ impl Agents {
         }
     }
 
-    /// The output of the agent's `meta-data`, the first time that the agent is used.
+    /// Returns the output of the agent's `meta-data` on its first use.
     pub(crate) fn metadata(
         &self,
         operation: &Operation,
@@ -162,14 +161,13 @@ impl Agents {
             let timer = tasks::spawn(async move {
                 tokio::time::sleep(METADATA_TIMEOUT).await;
                 let _ = kill.send(());
-                // The receiver belongs to the run until it is over; only then may this sender be
-                // dropped.
+                // Keep the sender alive until the run has ended.
                 std::future::pending::<()>().await;
             });
             let answer = ocf(&question, &[], &log, killed).await;
             timer.abort();
             if answer.code != code::OK {
-                // It may be installed, or fixed, later.
+                // The agent may be installed or fixed later.
                 asked.lock().unwrap_or_else(|e| e.into_inner()).remove(&question.agent);
                 return None;
             }
@@ -208,7 +206,7 @@ impl Agents {
     }
 }
 
-/// Waits for `work`, and tells ever less often how long it has waited.
+/// Awaits `work`, reporting the elapsed time at increasing intervals.
 async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut(Duration)) -> T {
     let mut work = pin!(work);
     let (began, mut waited) = (tokio::time::Instant::now(), FIRST_REMINDER);
@@ -221,8 +219,8 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
     }
 }
 
-/// Replaces what is kept as a secret by its value. Returns the values that must not be shown, or the
-/// outcome if the agent cannot be called.
+/// Substitutes the values of secret parameters. Returns the values to mask, or the outcome if the agent
+/// cannot be called.
 pub(crate) async fn fill_in(
     operation: &mut Operation,
     secrets: &Secrets,
@@ -239,12 +237,12 @@ pub(crate) async fn fill_in(
     };
     let params = match filled {
         Ok(params) => params,
-        // A failed stop has the node fenced, and the agent may well manage without the secret.
+        // A failed stop causes fencing, and the agent may not need the secret.
         Err(reason) if operation.action == "stop" => {
             warn!("{} is stopped without its secrets: {reason}", operation.resource);
             operation.params.clone()
         }
-        // Other nodes may have it.
+        // Other nodes may have the secret.
         Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
     };
     let hidden = complaints::secrets(&operation.params, &params);
@@ -280,8 +278,8 @@ async fn ocf(
     outcome(operation, secrets, process::run(command, Vec::new(), kill).await)
 }
 
-/// The outcome, once what the agent has written to its standard error is logged. The secrets are
-/// neither in the log nor in the reason, which everybody can read in the history.
+/// Logs the agent's stderr and builds the outcome. Secrets are masked in the log and in the exit reason,
+/// which all users can read in the history.
 fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<Ended>) -> Outcome {
     let agent = &operation.agent;
     let ended = match ended {
@@ -318,7 +316,7 @@ fn cannot_be_executed(error: &std::io::Error) -> bool {
     no_program || matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotADirectory)
 }
 
-/// The last reason that the agent has given (OCF 1.1, "Exit reasons").
+/// The agent's last exit reason (OCF 1.1, "Exit reasons").
 fn exit_reason(stderr: &str) -> String {
     let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix(EXIT_REASON_PREFIX));
     let reason = reasons.next_back().unwrap_or_default().trim();

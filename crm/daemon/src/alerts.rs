@@ -1,7 +1,7 @@
-//! Alert agents as processes.
+//! Runs alert agents as processes.
 //!
-//! They run as the user `hacluster` (Pacemaker Administration, "Writing an Alert Agent"), so nobody
-//! becomes root by changing the CIB.
+//! They run as the user `hacluster` (Pacemaker Administration, "Writing an Alert Agent"), so that write
+//! access to the CIB does not grant root.
 
 use std::ffi::CString;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const USER: &str = "hacluster";
 /// The maximum length of a formatted time.
 const TIME_MAX: usize = 1024;
 
-/// Calls an agent and waits for its end.
+/// Calls an agent and waits for it to exit.
 pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
     let user = tokio::task::spawn_blocking(|| User::from_name(USER)).await;
     let Ok(Ok(Some(user))) = user else {
@@ -39,7 +39,7 @@ pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
         () = tokio::time::sleep(Duration::from_millis(call.timeout_ms)) => {
             // This kills the agent.
             drop(kill);
-            // It does not matter how it ended.
+            // The exit status is irrelevant after a timeout.
             let _ = run.await;
             return Err(format!("it has not ended within {} ms", call.timeout_ms));
         }
@@ -52,7 +52,7 @@ pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
     Err(said.map_or_else(|| ended.status.to_string(), |line| line.trim().to_owned()))
 }
 
-/// A time in milliseconds since the epoch, in the format of date(1) and the time zone of this host.
+/// Formats a time in milliseconds since the epoch with a date(1) format, in the host's time zone.
 fn formatted(format: &str, at_ms: u64) -> String {
     let Ok(format) = CString::new(with_fraction(format, at_ms)) else { return String::new() };
     let seconds = libc::time_t::try_from(at_ms / 1000).unwrap_or(libc::time_t::MAX);
@@ -70,8 +70,7 @@ fn formatted(format: &str, at_ms: u64) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Replaces `%N`, which only date(1) knows: the fraction of a second, with as many digits as the
-/// number in front of it says (9 without one).
+/// Expands `%N`, a date(1) extension: the fraction of a second, with the given number of digits (default 9).
 fn with_fraction(format: &str, at_ms: u64) -> String {
     let digits = format!("{:03}000000", at_ms % 1000);
     let mut out = String::new();

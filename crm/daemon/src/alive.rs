@@ -1,8 +1,8 @@
-//! Reports to the ring and to the service manager that the main loop is alive.
+//! Main loop heartbeat for the ring and the service manager.
 //!
-//! Each round of the loop takes at most [`BEAT`]. If there is none for [`LOOP_LIMIT`], the ring's
-//! thread falls silent, so that the other nodes consider this one lost. Systemd's watchdog, which
-//! is more patient (`WatchdogSec` in the unit), then kills the daemon and restarts it.
+//! The loop iterates at least every [`BEAT`]. If it stalls for [`LOOP_LIMIT`], the ring's thread stops
+//! sending, so that the other nodes declare this one lost. Systemd's watchdog, which has a longer timeout
+//! (`WatchdogSec` in the unit), then kills and restarts the daemon.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +10,16 @@ use membership_transport::Pulse;
 use sd_notify::NotifyState;
 use tracing::debug;
 
-/// The longest time between two rounds of an idle main loop.
+/// Maximum interval between iterations of an idle main loop.
 pub(crate) const BEAT: Duration = Duration::from_secs(1);
-/// How long one round may take. The slowest step is a change of a large CIB, which takes far less
-/// than a second; files are written on other threads. So a machine may be overloaded ten times, and
-/// a hung daemon is still noticed in time for the cluster to recover.
+/// Timeout of one iteration. The slowest step, a change of a large CIB, takes far less than a second, and
+/// files are written on other threads. This tolerates a tenfold overload and still detects a hung daemon in
+/// time for recovery.
 const LOOP_LIMIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Alive {
     pulse: Pulse,
-    /// How often the service manager expects a sign of life, if it does.
+    /// Keepalive interval for the service manager's watchdog, if enabled.
     watchdog: Option<Duration>,
     told: Option<Instant>,
 }
@@ -36,7 +36,7 @@ impl Alive {
         self.pulse.clone()
     }
 
-    /// The loop has completed a round.
+    /// Records a completed loop iteration.
     pub(crate) fn beat(&mut self) {
         self.pulse.beat();
         if let Some(pause) = self.watchdog
@@ -47,12 +47,12 @@ impl Alive {
         }
     }
 
-    /// The daemon is ready.
+    /// Notifies the service manager that the daemon is ready.
     pub(crate) fn ready(&self) {
         tell(&[NotifyState::Ready]);
     }
 
-    /// The daemon leaves in an orderly way, which may take some time.
+    /// Notifies the service manager of a graceful shutdown, which may take some time.
     pub(crate) fn stopping(&self) {
         tell(&[NotifyState::Stopping]);
     }

@@ -1,8 +1,8 @@
-//! Daemons that run alone: a single machine of a node, without a cluster and without a CIB. They
-//! show what that machine does on its own, and test suites for Pacemaker's daemons can drive them.
+//! Stand-alone daemons: a single state machine without a cluster or a CIB. They show that machine's behaviour
+//! in isolation, and can be driven by the test suites for Pacemaker's daemons.
 //!
-//! The machines and the way in which agents are run are those of the cluster's daemon. What a
-//! machine would tell the other members is delivered to itself.
+//! They use the same machines and agent runners as the cluster daemon. Broadcasts are delivered back to the
+//! sender.
 
 mod attributes;
 mod executor;
@@ -24,20 +24,19 @@ use crate::ipc::{self, ClientRequest};
 use crate::queue::{self, Incoming};
 use crate::{Log, environment, lock, panics};
 
-/// One machine with what it needs.
+/// A state machine together with its driver state.
 trait Machine {
     fn asked(&mut self, now: Instant, asked: ClientRequest);
-    /// An agent's run has ended.
+    /// Handles the result of an agent run.
     fn input(&mut self, now: Instant, input: Input);
     fn handle_timeout(&mut self, now: Instant);
     fn poll_timeout(&self) -> Option<Instant>;
 }
 
-/// Runs the daemon `name` of Pacemaker alone until it gets a signal; returns the exit status of the
-/// process.
+/// Runs the Pacemaker daemon `name` stand-alone until it receives a signal. Returns the process exit status.
 ///
 /// # Errors
-/// If it cannot start, for instance because the cluster's daemon runs on this host.
+/// If it cannot start, for instance because the cluster daemon runs on this host.
 pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     let runtime = runtime()?;
@@ -97,12 +96,12 @@ async fn serve(
     }
 }
 
-/// The client may have hung up.
+/// Ignores errors: the client may have disconnected.
 fn reply(client: &mpsc::Sender<Response>, response: Response) {
     let _ = client.try_send(response);
 }
 
-/// What a request gets that only a cluster can answer.
+/// The response to a request that needs a cluster.
 fn refusal() -> Response {
     let reason = "this daemon runs alone, without a cluster, and cannot answer this request";
     Response::Failed { code: exit::ERROR, reason: reason.to_owned() }

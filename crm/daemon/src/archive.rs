@@ -1,7 +1,7 @@
-//! Writes what is kept for later: the inputs of plans, and the history.
+//! Background writer for scheduler inputs and the history.
 //!
-//! It has its own thread, so that nothing in the cluster waits for these files. Its queue is
-//! bounded: entries that do not fit are dropped, which is logged.
+//! It runs on its own thread, so the cluster never waits for these files. The queue is bounded: entries that
+//! do not fit are dropped and the loss is logged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::inputs::{self, New, Numbers, Series};
 use crate::plan::Computed;
 use crate::record::{self, Record};
 
-/// The maximum number of history entries and inputs that wait to be written.
+/// Maximum number of queued history entries and inputs.
 const WAITING_MAX: usize = 1024;
-/// The maximum number of inputs among them: each contains a whole CIB.
+/// Maximum number of queued inputs, each of which contains a whole CIB.
 const INPUTS_MAX: usize = 8;
 /// The number of inputs of failed plans that are kept, regardless of the cluster options.
 const FAILED_MAX: i64 = 1000;
-/// How long the daemon waits for unwritten entries when it exits.
+/// Timeout for flushing the queue on exit.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 struct Offered {
@@ -43,22 +43,22 @@ enum Job {
     Finish(mpsc::Sender<()>),
 }
 
-/// The sender to the thread.
+/// Handle to the writer thread.
 pub(crate) struct Archive {
     jobs: SyncSender<Job>,
     numbers: Numbers,
-    /// The latest input that has a file but has not been written.
+    /// The latest input that has been assigned a file but not written.
     offered: Option<Offered>,
     inputs: Arc<AtomicUsize>,
     /// The number of dropped history entries.
     lost: u64,
-    /// The folder with the history.
+    /// The history directory.
     folder: PathBuf,
 }
 
 impl Archive {
-    /// Starts the thread. Inputs go to `pengine` in this folder, the history to `systole`; `cib` is
-    /// the CIB that the node starts with.
+    /// Starts the thread. Inputs go to `pengine` under `state_dir`, the history to `systole`; `cib` is the
+    /// node's initial CIB.
     pub(crate) fn start(state_dir: &Path, cib: &Doc) -> std::io::Result<Archive> {
         let (jobs, queue) = mpsc::sync_channel(WAITING_MAX);
         let numbers = Numbers::read(&state_dir.join("pengine"));
@@ -77,7 +77,7 @@ impl Archive {
         Ok(Archive { jobs, numbers, offered: None, inputs, lost: 0, folder })
     }
 
-    /// Answers with the newest history entries.
+    /// Replies with the newest history entries.
     pub(crate) fn read(&self, id: Option<String>, limit: u32, answer: Sender<Response>) {
         let folder = self.folder.clone();
         tokio::task::spawn_blocking(move || {
@@ -86,7 +86,7 @@ impl Archive {
                 let reason = format!("cannot read the history in {}: {error}", folder.display());
                 Response::Failed { code: exit::ERROR, reason }
             });
-            // The tool may have hung up.
+            // The client may have disconnected.
             let _ = answer.try_send(response);
         });
     }
@@ -117,7 +117,7 @@ impl Archive {
         Some(path)
     }
 
-    /// Has the input of a failed plan written, and returns the path.
+    /// Queues the input of a failed plan for writing, and returns its path.
     pub(crate) fn keep_failed(&mut self, cib: &Arc<Doc>, now: Time) -> Option<PathBuf> {
         if let Some(refused) = self.offered.take() {
             self.numbers.take_back(refused.new);
@@ -128,7 +128,7 @@ impl Archive {
         Some(path)
     }
 
-    /// Has the latest input written, unless it has been already.
+    /// Queues the latest input for writing, unless that was already done.
     pub(crate) fn keep(&mut self) {
         let Some(input) = self.offered.take() else { return };
         let path = input.new.path.clone();
@@ -139,7 +139,7 @@ impl Archive {
         }
     }
 
-    /// Waits, for a limited time, until everything has been written.
+    /// Flushes the queue, with a timeout.
     pub(crate) fn finish(&self) {
         let (done, finished) = mpsc::channel();
         match self.jobs.try_send(Job::Finish(done)) {
@@ -179,7 +179,7 @@ impl Writer {
     }
 }
 
-/// Logs when files can no longer be written, and when they can be again.
+/// Logs when writes start failing and when they recover.
 fn log_change(fails: &mut bool, result: std::io::Result<()>, what: &str) {
     match (&result, *fails) {
         (Err(error), false) => {

@@ -1,8 +1,8 @@
-//! What runs a resource inside of a container (a bundle) whose image has only the service.
+//! Runs a bundle's resource in a container whose image contains only the service.
 //!
-//! Then this host brings its own executor along: this program, with the host's loader and libraries, as
-//! the image may have others. Everything is mounted read-only in a folder of its own. The image needs a
-//! shell, as most agents do. What it has itself goes first: `pacemaker-remoted`, and Pacemaker's tools.
+//! The host supplies the executor: this program, with the host's loader and libraries, because the image's
+//! may differ. All of it is mounted read-only in a dedicated directory. The image needs a shell, as most
+//! agents do. The image's own `pacemaker-remoted` and Pacemaker tools take precedence.
 
 use std::fs::{self, Permissions};
 use std::io::ErrorKind;
@@ -11,17 +11,17 @@ use std::path::{Path, PathBuf};
 
 use crm_executor::{Agent, Operation};
 
-/// What a bundle runs unless it has a command of its own (see `bundle.rs` of the policy engine).
+/// The default command of a bundle (see `bundle.rs` of the policy engine).
 const EXECUTOR: &str = "/usr/sbin/pacemaker-remoted";
-/// The key by which the cluster and the container know each other, on both sides.
+/// Path of the pre-shared key, on the host and in the container.
 const KEY: &str = "/etc/pacemaker/authkey";
-/// Where the container has what this host brings along.
+/// Mount point of the host's files in the container.
 const INSIDE: &str = "/opt/systole";
-/// Where the scripts are on this host. Not in /run, from which many hosts allow no program to be run.
+/// Script directory on the host. Not under /run, which many hosts mount `noexec`.
 const SCRIPTS: &str = "/var/lib/pacemaker/bundles";
-/// The library that the connection needs, which is loaded by name.
+/// The TLS library, which is loaded at runtime.
 const GNUTLS: &str = "libgnutls.so.30";
-/// The names that this program has in the container.
+/// The command names of this program in the container.
 const NAMES: [&str; 12] = [
     "attrd_updater",
     "cibadmin",
@@ -37,7 +37,7 @@ const NAMES: [&str; 12] = [
     "systole",
 ];
 
-/// Whether this agent runs the containers of bundles. It is named after their runtime.
+/// Whether this agent runs bundle containers. Such agents are named after their runtime.
 pub(crate) fn has_containers(agent: &Agent) -> bool {
     let is_runtime = ["podman", "docker"].contains(&agent.name.as_str());
     is_runtime && agent.provider.as_deref() == Some("heartbeat")
@@ -51,11 +51,11 @@ pub(crate) fn is_inhabited(operation: &Operation) -> bool {
         && operation.params.iter().any(shares_key)
 }
 
-/// The parameters with which such a container has an executor, or can have one if the bundle has a command of
-/// its own.
+/// Returns the container parameters that provide an executor, or make one available if the bundle has its own
+/// command.
 ///
 /// # Errors
-/// In words, if that is not possible on this host.
+/// If this host cannot supply the executor.
 pub(crate) fn with_executor(
     params: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, String> {
@@ -68,7 +68,7 @@ pub(crate) fn with_executor(
     let is_default = |(name, value): &(String, String)| name == "run_cmd" && value == EXECUTOR;
     let (program, loader) = match program() {
         Ok(files) => files,
-        // Then the image has to have what the bundle's own command starts.
+        // The image must then contain whatever the bundle's own command needs.
         Err(_) if !params.iter().any(is_default) => return Ok(params),
         Err(reason) => return Err(reason),
     };
@@ -78,7 +78,7 @@ pub(crate) fn with_executor(
     Ok(equipped(params, &program, loader.parent().unwrap_or(Path::new("/"))))
 }
 
-/// Adds what this host brings along, and has the container start it unless the bundle has a command.
+/// Adds the mounts of the host's files, and starts the executor unless the bundle has its own command.
 fn equipped(
     mut params: Vec<(String, String)>,
     program: &Path,
@@ -96,18 +96,18 @@ fn equipped(
     params
 }
 
-/// This program, to be run again. In a container it is started by the loader that was brought along, which
-/// is then what `/proc/self/exe` means.
+/// The path for re-executing this program. In a container, `/proc/self/exe` refers to the host's loader
+/// instead.
 pub(crate) fn own_program() -> PathBuf {
     let is_inside = std::env::current_exe().is_ok_and(|exe| exe.starts_with(INSIDE));
     if is_inside { Path::new(INSIDE).join("bin/systole") } else { "/proc/self/exe".into() }
 }
 
-/// The files of this program and of its loader, which is beside the libraries.
+/// The paths of this program and of its loader, which is in the library directory.
 fn program() -> Result<(PathBuf, PathBuf), String> {
     let program =
         std::env::current_exe().map_err(|error| format!("cannot find its own program: {error}"))?;
-    // After an upgrade, the new one is in its place.
+    // After an upgrade, the new binary is at the same path.
     let text = program.to_string_lossy();
     let program = PathBuf::from(text.strip_suffix(" (deleted)").unwrap_or(&text));
     let maps = fs::read_to_string("/proc/self/maps")
@@ -131,7 +131,7 @@ fn loader(maps: &str) -> Option<PathBuf> {
     files.filter(is_loader).map(Path::to_owned).next()
 }
 
-/// Writes what the container starts, and a script for each name of this program.
+/// Writes the container's entry point and a wrapper script for each command name.
 fn write_scripts(folder: &Path, loader: &str) -> std::io::Result<()> {
     fs::create_dir_all(folder)?;
     fs::set_permissions(folder, Permissions::from_mode(0o755))?;

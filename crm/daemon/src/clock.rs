@@ -11,8 +11,8 @@ const STEP_MS: u64 = 100;
 /// Larger steps of the wall clock are logged.
 const TOLD_MS: u64 = 2_000;
 
-/// Nanoseconds since the daemon's start, including time in suspend: whatever was due in the
-/// meantime is due now. Unlike the wall clock it never goes back.
+/// Monotonic nanoseconds since the daemon's start. Includes time in suspend, so timers that expired meanwhile
+/// fire on resume.
 pub(crate) struct Clock {
     start: Duration,
     /// The wall clock at the start, in milliseconds since the epoch.
@@ -43,7 +43,7 @@ impl Clock {
         self.zone_s
     }
 
-    /// Looks at the wall clock again. Returns whether it or its zone have changed noticeably.
+    /// Re-reads the wall clock. Returns whether it or the time zone has changed significantly.
     pub(crate) fn wall_moved(&mut self) -> bool {
         let wall = wall();
         let zone_s = zone_s(wall);
@@ -73,7 +73,7 @@ pub(crate) fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The same in milliseconds.
+/// The wall clock in milliseconds since the epoch.
 pub(crate) fn wall_ms() -> u64 {
     u64::try_from(wall().as_millis()).unwrap_or(u64::MAX)
 }
@@ -85,7 +85,7 @@ fn zone_s(wall: Duration) -> i32 {
 }
 
 fn since_boot() -> Duration {
-    // Linux has had this clock for longer than other features that are needed here.
+    // Linux has supported this clock for longer than other features that the daemon requires.
     clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
 }
 
@@ -100,7 +100,7 @@ mod tests {
         let ahead = clock.moved(wall() + hour).unwrap();
         assert!(ahead.abs_diff(clock.wall_ms + 3_600_000) < 60_000, "{ahead}");
         assert!(clock.moved(wall() - hour).unwrap() < clock.wall_ms);
-        // Holds unless somebody sets the clock of the machine during the test.
+        // Holds unless the system clock is set during the test.
         clock.wall_ms = ahead;
         assert!(clock.wall_moved() && clock.wall_ms() < ahead);
         assert_eq!(clock.moved(Duration::ZERO).map(|moved| moved < clock.wall_ms), Some(true));

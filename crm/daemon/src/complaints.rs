@@ -1,4 +1,4 @@
-//! What agents write to their standard error: often the only trace of why they fail.
+//! Logs the stderr of agents, which is often the only evidence of why they fail.
 
 use std::cmp::Reverse;
 
@@ -7,14 +7,14 @@ use crm_executor::{Operation, code};
 use crm_fencer::complaint;
 use tracing::{debug, info, warn};
 
-/// The maximum number of lines that are logged of one run, and of characters in each.
+/// Limits for logging one run: number of lines, and characters per line.
 const LINES_MAX: usize = 20;
 const LENGTH_MAX: usize = 500;
 
-/// Logs the lines with the resource and the operation. There must be no secrets in them any more.
+/// Logs the lines with the resource and the operation. Secrets must already be masked.
 pub(crate) fn log(operation: &Operation, status: Option<i32>, stderr: &str) {
     let is_monitor = operation.action == "monitor";
-    // That a resource is not running, or is promoted, is not a failure of its agent.
+    // "Not running" and "promoted" are normal monitor results.
     let expected = [code::NOT_RUNNING, code::PROMOTED];
     let is_fine = |code| code == code::OK || (is_monitor && expected.contains(&code));
     for line in lines(stderr) {
@@ -32,11 +32,11 @@ pub(crate) fn log(operation: &Operation, status: Option<i32>, stderr: &str) {
     }
 }
 
-/// Logs what a fence agent has said beside the `reason` why it has failed. There must be no secrets in it.
+/// Logs a fence agent's stderr apart from the failure `reason`. Secrets must already be masked.
 pub(crate) fn log_device(call: &str, action: &str, stderr: &str, reason: &str) {
     let says_more = |line: &String| complaint(line).is_some_and(|line| line != reason);
     for line in lines(stderr).iter().filter(|line| says_more(line)) {
-        // Devices are verified all the time, and one that does not work is reported anyway.
+        // Device verification runs continuously and reports failing devices itself.
         match action {
             "list" | "metadata" | "monitor" | "status" => debug!("{call}: {line}"),
             _ => warn!("{call}: {line}"),
@@ -44,8 +44,8 @@ pub(crate) fn log_device(call: &str, action: &str, stderr: &str, reason: &str) {
     }
 }
 
-/// The values that an operation got from the secrets beside the CIB, or under the name of one.
-/// The longest comes first, as another one may be a part of it.
+/// The values to mask: those from the secret store, and those of parameters with a secret-like name. Longest
+/// first, because one may contain another.
 pub(crate) fn secrets(configured: &[(String, String)], filled: &[(String, String)]) -> Vec<String> {
     let is_secret = |pair: &&(String, String)| {
         let (name, value) = pair;
@@ -58,20 +58,20 @@ pub(crate) fn secrets(configured: &[(String, String)], filled: &[(String, String
     found
 }
 
-/// Whether a text is likely to contain this value for other reasons, so that hiding it would only
-/// make the text unreadable: a switch, a port, a number of seconds.
+/// Whether this value is so common that masking it would only garble the text: a flag, a port, a number of
+/// seconds.
 fn is_common(value: &str) -> bool {
     let is_word = ["true", "false", "none"].iter().any(|word| value.eq_ignore_ascii_case(word));
     let is_number = value.len() < 6 && value.bytes().all(|b| b.is_ascii_digit());
     value.len() < 4 || is_word || is_number
 }
 
-/// The text with asterisks in place of the secrets.
+/// Replaces the secrets in the text with asterisks.
 pub(crate) fn masked(secrets: &[String], text: &str) -> String {
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
 }
 
-/// The last lines, without the reason, which is reported anyway.
+/// The last lines, without the exit reason, which is reported separately.
 fn lines(stderr: &str) -> Vec<String> {
     let wanted = |line: &&str| !line.trim().is_empty() && !line.starts_with("ocf-exit-reason:");
     let all: Vec<&str> = stderr.lines().filter(wanted).collect();

@@ -45,11 +45,12 @@ use crate::vips::Vips;
 use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::{Options, environment, ipc, libraries, lock, panics, queue};
 
-/// How often to look for what the cluster cannot repair on its own. What is found twice is reported.
+/// Polling interval for problems that the cluster cannot repair. A problem is reported when it is found
+/// twice.
 const LOOK_EVERY: Duration = Duration::from_secs(45);
 /// The number of inputs that are handled before the timers are checked again.
 const BURST: usize = 64;
-/// How long the daemon waits for the disk when it exits.
+/// Timeout for pending disk writes on exit.
 const FILES_WAIT: Duration = Duration::from_secs(5);
 /// The maximum number of tool requests that wait for a reply.
 const CLIENTS_MAX: usize = 10_000;
@@ -57,8 +58,8 @@ const CLIENTS_MAX: usize = 10_000;
 /// Runs the daemon until it leaves the cluster; returns the exit status of the process.
 ///
 /// # Errors
-/// If it cannot start: the configuration, the key, the folders or the socket are not as they must
-/// be. Nothing has been changed then.
+/// If it cannot start because the configuration, key, directories or socket are unusable. Nothing has been
+/// changed in that case.
 pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     log.keep_recent();
@@ -71,7 +72,7 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
         let signals = Signals::catch().context("cannot catch signals")?;
         Daemon::start(options, log.clone())?.serve(signals).await
     });
-    // Threads may still be reading the output of agents; nobody waits for that.
+    // Do not wait for threads that are still reading agent output.
     runtime.shutdown_background();
     status
 }
@@ -85,24 +86,24 @@ pub(crate) fn runtime() -> anyhow::Result<Runtime> {
         .context("cannot start the runtime")
 }
 
-/// The signals that the daemon catches from its start on.
+/// The signals that the daemon handles from startup.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// As Pacemaker's daemons, this one says more after `SIGUSR1`, until `SIGUSR2`.
+    /// As in Pacemaker's daemons, `SIGUSR1` enables verbose logging and `SIGUSR2` disables it.
     more: Signal,
     less: Signal,
-    /// Pacemaker's daemons write recorded messages to a file for one of these, and scripts send the other
-    /// one after renaming log files. They must not end this one.
+    /// Pacemaker's daemons dump their recorded messages on one of these, and scripts send the other after log
+    /// rotation. They must not terminate this daemon.
     _ignored: [Signal; 2],
 }
 
-/// What a signal asks for.
+/// The action requested by a signal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signalled {
-    /// To end.
+    /// Shut down.
     End,
-    /// To log details, or no longer.
+    /// Enable or disable verbose logging.
     Details(bool),
 }
 
@@ -117,10 +118,10 @@ impl Signals {
         })
     }
 
-    /// Waits for one that asks for something.
+    /// Waits for a signal that is not ignored.
     pub(crate) async fn next(&mut self) -> Signalled {
         tokio::select! {
-            // If SIGUSR1 and SIGUSR2 have both arrived, details are not logged in the end.
+            // If SIGUSR1 and SIGUSR2 are both pending, verbose logging ends up disabled.
             biased;
             _ = self.terminate.recv() => Signalled::End,
             _ = self.interrupt.recv() => Signalled::End,
@@ -129,7 +130,7 @@ impl Signals {
         }
     }
 
-    /// Waits until one of them asks the daemon to end.
+    /// Waits for a shutdown signal.
     pub(crate) async fn end(&mut self) {
         while self.next().await != Signalled::End {}
     }
@@ -157,15 +158,15 @@ struct Daemon {
     own: VecDeque<Input>,
     errands: Errands,
     planner: Planner,
-    /// How long the plans of this node have taken.
+    /// Planning time statistics.
     planning: Durations,
     alive: Alive,
     watchdog: Option<Watchdog>,
     disks: Option<Disks>,
-    /// The number of views that the node has taken.
+    /// Number of views that the node has processed.
     views: u64,
     load: LoadMeter,
-    /// When it last looked for what the cluster cannot repair on its own.
+    /// Time of the last poll for problems that the cluster cannot repair.
     looked_at: Instant,
     requests: ipc::Requests,
     remote: ipc::Remote,
@@ -176,7 +177,7 @@ struct Daemon {
     subscribers: Vec<(Who, mpsc::Sender<Response>)>,
     /// The handles to kill running resource agents.
     kills: BTreeMap<crm_executor::RunId, oneshot::Sender<()>>,
-    /// The same for fence agents.
+    /// The handles to kill running fence agents.
     fence_kills: BTreeMap<crm_fencer::RunId, oneshot::Sender<()>>,
     exit: Option<i32>,
     _running: Running,
@@ -246,8 +247,8 @@ impl Daemon {
             encrypted: prepared.encrypted,
             patience: prepared.patience,
             start_standby: environment::start_standby(&environment),
-            // A crash feeds it once more, as closing the device does. With disks, a node is fenced by
-            // those, and need not restart because it has lost quorum.
+            // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
+            // the node is fenced through those and need not reset on quorum loss.
             watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
                 .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -356,7 +357,7 @@ impl Daemon {
                 Some(asked) = self.requests.next() => first = Some(asked),
                 () = tokio::time::sleep(wait) => {}
             }
-            // Tools are served no matter how busy the cluster is.
+            // Serve clients even while the cluster is busy.
             let waiting: Vec<_> = first.into_iter().chain(self.requests.waiting()).collect();
             self.ring.cork();
             waiting.into_iter().for_each(|asked| self.take(Incoming::Asked(asked)));
@@ -377,7 +378,8 @@ impl Daemon {
         }
     }
 
-    /// From time to time, if an alert agent is called for them.
+    /// Polls periodically for problems that the cluster cannot repair, if an alert agent is configured for
+    /// them.
     fn look_for_troubles(&mut self) {
         let now = self.clock.now();
         if now.since(self.looked_at) < LOOK_EVERY {
@@ -387,14 +389,14 @@ impl Daemon {
         let Some((cib, time)) = self.node.wants_troubles(now) else { return };
         let sender = self.sender.clone();
         tokio::task::spawn_blocking(move || {
-            // A panic is in the log, and costs only this look.
+            // A panic is logged and only skips this poll.
             if let Ok(found) = panics::contain(|| crm_scheduler::overview::troubles(&cib, time)) {
                 sender.send_from_thread(Incoming::Node(Input::Troubles(found)));
             }
         });
     }
 
-    /// Obeys messages from other nodes.
+    /// Acts on SBD messages from other nodes.
     fn look_at_disks(&mut self) {
         while let Some(order) = self.disks.as_mut().and_then(Disks::next) {
             match order {
@@ -413,7 +415,7 @@ impl Daemon {
         }
     }
 
-    /// Once a round, which takes about a second at most.
+    /// Called in each loop iteration, so at least about once a second.
     fn feed_watchdog(&mut self) {
         let is_outdated = self.ring.is_ahead_of(self.views);
         let may_live = match &mut self.disks {
@@ -428,7 +430,8 @@ impl Daemon {
         }
     }
 
-    /// Has `cib.xml` completed, so that tools and other releases can use it without this daemon.
+    /// Checkpoints the journal into `cib.xml`, so that tools and other releases can use it without this
+    /// daemon.
     async fn finish_files(&self) {
         let files = Arc::clone(&self.files);
         let finishing = tokio::task::spawn_blocking(move || files.finish());
@@ -450,14 +453,14 @@ impl Daemon {
             Incoming::Node(input) => self.input(input),
             Incoming::Ring(RingEvent::Node(input)) => {
                 self.views += u64::from(matches!(input, Input::View(_)));
-                // Without quorum, this node is about to give its addresses up.
+                // Without quorum, this node is about to release its addresses.
                 if matches!(&input, Input::View(view) if view.quorate) {
                     self.vips.members_changed();
                 }
                 self.input(input);
             }
             Incoming::Ring(RingEvent::Ready) => self.ring.flush(),
-            // Each round looks at the disks.
+            // Only a wake-up: every iteration polls the disks.
             Incoming::DiskMessage => {}
             Incoming::Ring(RingEvent::Logging(logging)) => self.log.reload(*logging),
             Incoming::Ring(RingEvent::Gathering(reason)) => {
@@ -492,7 +495,7 @@ impl Daemon {
         let ipc::ClientRequest { who, request, answer } = asked;
         let to = answer.clone();
         let reply = move |response| {
-            // The tool may have hung up.
+            // The client may have disconnected.
             let _ = to.try_send(response);
         };
         match request {
@@ -561,7 +564,7 @@ impl Daemon {
         }
     }
 
-    /// What monitoring wants to know of this daemon.
+    /// The daemon's statistics for monitoring.
     fn statistics(&self) -> Vec<CmapEntry> {
         let queues = [
             ("requests", self.requests.len()),
@@ -575,7 +578,7 @@ impl Daemon {
         [disks, statistics::queues(&queues), self.planning.statistics()].concat()
     }
 
-    /// Carries out all pending effects of the node.
+    /// Executes all pending effects of the node.
     fn carry_out(&mut self) {
         while let Some(effect) = self.node.poll_effect() {
             let input = crm_node::carry_out(effect, self);

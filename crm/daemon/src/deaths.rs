@@ -1,10 +1,9 @@
-//! Resources that die are noticed at once: their monitors run then, instead of when they are due.
+//! Exit watcher: triggers a resource's monitors as soon as its process exits.
 //!
-//! systemd reports the end of its units, and the kernel the loss of IP addresses (`addresses.rs`).
-//! For an OCF agent, a recurring `monitor` may print the line `pid=NUMBER` to its standard output: the
-//! process that the resource cannot be without. The agents of `ocf:systole` do; those that run the
-//! containers of bundles do not, so their runtime is asked. If a process cannot be watched, the monitors
-//! have to do.
+//! systemd reports when its units stop, and the kernel reports lost IP addresses (`addresses.rs`). The
+//! recurring `monitor` of an OCF agent may print the line `pid=NUMBER` to its standard output to name the
+//! resource's main process. The `ocf:systole` agents do; the container agents of bundles do not, so their
+//! runtime is queried. If a process cannot be watched, detection falls back to the recurring monitors.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,17 +25,17 @@ use tracing::debug;
 use crate::queue::{Incoming, Sender};
 use crate::{addresses, bundles, process, systemd, tasks};
 
-/// Begins the line with which an agent names a process.
+/// Prefix of the line with which an agent names a process.
 const PROCESS: &str = "pid=";
-/// How long the runtime of a container may take to name its process.
+/// Timeout for querying a container's process from its runtime.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
-/// Watches resources for their death.
+/// Watches resources for process exits.
 #[derive(Clone)]
 pub(crate) struct Deaths {
     /// The watches by resource.
     watches: Arc<Mutex<BTreeMap<String, AbortHandle>>>,
-    /// Where deaths are reported.
+    /// Channel for reporting exits.
     sender: Sender,
 }
 
@@ -50,8 +49,8 @@ impl Deaths {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs an agent, unwatched if it may end the resource on purpose, and watches what it has found
-    /// running.
+    /// Runs an agent and then watches the process that it found running. The watch is suspended during
+    /// actions that may stop the resource.
     pub(crate) async fn during(
         &self,
         operation: &Operation,
@@ -89,7 +88,7 @@ impl Deaths {
     }
 }
 
-/// What a resource cannot run without.
+/// The process or unit whose exit indicates a resource failure.
 enum Life {
     Unit(String),
     Process(Pid),
@@ -110,7 +109,7 @@ impl Life {
         }
     }
 
-    /// Returns when it has ended.
+    /// Waits for the exit.
     async fn has_ended(self) -> io::Result<()> {
         let process = match self {
             Life::Unit(unit) => {
@@ -126,13 +125,13 @@ impl Life {
     }
 }
 
-/// The process that an agent names.
+/// Parses the process id from an agent's output.
 fn named_process(output: &str) -> Option<Pid> {
     let pid = output.lines().find_map(|line| line.strip_prefix(PROCESS))?;
     pid.trim().parse().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw)
 }
 
-/// The first process of a container. The agent of `ocf:systole` finds it.
+/// The init process of a container, as found by the `ocf:systole` agent.
 async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
     let mut command = Command::new(bundles::own_program());
     command.args(["agent", "container", "monitor"]);

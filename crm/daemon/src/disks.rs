@@ -1,5 +1,5 @@
-//! The disks by which other nodes fence this one (SBD): a thread for each, as any of them may hang.
-//! What follows from their messages is decided by [`fence_agents_sbd::Watcher`].
+//! SBD disks through which other nodes fence this one. Each has its own thread, because any of them may hang.
+//! [`fence_agents_sbd::Watcher`] decides how to act on their messages.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{
@@ -21,50 +21,50 @@ use crate::host::{self, TimeoutAction};
 use crate::statistics;
 use crate::watchdog::{self, Device, Watchdog};
 
-/// How long the daemon waits for its disks when it starts: less than systemd waits for the daemon.
+/// Startup timeout for the disks; shorter than systemd's timeout for the daemon.
 const START_MAX: Duration = Duration::from_secs(60);
-/// How often a thread looks for a message.
+/// Polling interval for messages.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
-/// How long a thread waits after an error.
+/// Backoff after an error.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How many reports of a disk may wait.
+/// Maximum number of queued reports per disk.
 const REPORTS_MAX: usize = 16;
-/// How long a receipt may take. The host ends afterwards in any case.
+/// Timeout for writing an acknowledgement. The host self-fences afterwards regardless.
 const RECEIPT_MAX: Duration = Duration::from_millis(300);
 
-/// What a thread has seen.
+/// The result of a thread's poll.
 struct Report {
     began: Duration,
     disk: usize,
     seen: Seen,
 }
 
-/// Replaces a message, unless there is another one by now.
+/// Replaces a message, unless it has changed in the meantime.
 struct Change {
     old: Mail,
     new: Mail,
     done: Option<SyncSender<()>>,
 }
 
-/// What another node wants.
+/// A command from another node.
 pub(crate) enum Order {
-    /// Leave the cluster in good order.
+    /// Leave the cluster gracefully.
     Leave(String),
-    /// End this host.
+    /// Self-fence.
     End(End),
 }
 
-/// The end of this host.
+/// A pending self-fence.
 pub(crate) struct End {
     fence: Fence,
-    /// The message that says so, and its disk.
+    /// The message that requested it, and the index of its disk.
     mail: Option<(usize, Mail)>,
 }
 
 /// The disks of this node.
 pub(crate) struct Disks {
     watcher: Watcher,
-    /// How this host ends if nobody can fence it.
+    /// The self-fence action when this host can no longer be fenced through its disks.
     if_starved: Fence,
     timeouts: Timeouts,
     began: Instant,
@@ -72,8 +72,8 @@ pub(crate) struct Disks {
     threads: Vec<Sender<Change>>,
 }
 
-/// The watchdog and the disks that are configured, with the disks already watched. `continues` tells that
-/// something may run here that an earlier daemon has started. `wake` is called when there is a message.
+/// Returns the configured watchdog and disks, with the disks already being watched. `continues` is true if
+/// resources of an earlier daemon may still be running. `wake` is called when a message arrives.
 ///
 /// # Errors
 /// If they cannot protect this node and its resources.
@@ -116,10 +116,10 @@ pub(crate) fn configured(
     Ok((device, Some(disks)))
 }
 
-/// The times on the first disk that can be read.
+/// Reads the timeouts from the first readable disk.
 fn first_timeouts(paths: &[PathBuf], until: Instant) -> anyhow::Result<Timeouts> {
     loop {
-        // A watchdog that an earlier daemon has armed does not wait for a disk that hangs.
+        // Do not block on a hung disk: a watchdog armed by an earlier daemon is still counting down.
         let headers = on_enough(1, paths, |path| Ok(Disk::open(path)?.header().timeouts));
         if let Some(timeouts) = headers.iter().find_map(|header| header.as_ref().ok()) {
             return Ok(*timeouts);
@@ -141,7 +141,7 @@ impl Disks {
         self.timeouts.leeway()
     }
 
-    /// Starts to watch, and waits until enough disks can be read.
+    /// Starts the threads, and waits until enough disks are readable.
     fn start(
         paths: &[PathBuf],
         node: &str,
@@ -201,7 +201,7 @@ impl Disks {
         self.watcher.handle(report.began, report.disk, report.seen);
     }
 
-    /// What another node wants now.
+    /// Returns the next command from another node.
     pub(crate) fn next(&mut self) -> Option<Order> {
         while let Ok(report) = self.reports.try_recv() {
             self.take(report);
@@ -246,7 +246,7 @@ impl Disks {
         }
     }
 
-    /// Their state, for monitoring.
+    /// Disk statistics for monitoring.
     pub(crate) fn statistics(&self) -> Vec<CmapEntry> {
         statistics::disks(self.watcher.disks(self.began.elapsed()), &self.timeouts)
     }
@@ -258,21 +258,22 @@ impl Disks {
 }
 
 impl End {
-    /// Ends this host. Returns only if it is not possible.
+    /// Self-fences. Returns only on failure.
     pub(crate) fn carry_out(
         self,
         disks: Option<&Disks>,
         watchdog: &mut Option<Watchdog>,
     ) -> nix::Error {
         let fence = self.fence;
-        // It would restart a host that is to stay off, perhaps before all is shut down, or cut a dump off.
+        // Only for a reset: the watchdog would restart a host that must stay off, possibly before it has shut
+        // down, or cut a crash dump short.
         if fence == Fence::Reset {
             self.confirm(disks, watchdog.as_mut());
         }
         host::end(fence, || watchdog::let_dump_finish(watchdog))
     }
 
-    /// Tells the sender of the message when the end of this host is certain, if a watchdog sees to it.
+    /// If a watchdog guarantees the reset, tells the message's sender by when it will have happened.
     fn confirm(self, disks: Option<&Disks>, watchdog: Option<&mut Watchdog>) {
         let within = watchdog.and_then(Watchdog::hurry);
         if let (Some(disks), Some(within), Some((disk, mail))) = (disks, within, self.mail)
@@ -291,7 +292,7 @@ struct Thread<W> {
     disk: usize,
     path: PathBuf,
     node: String,
-    /// Those that the daemon goes by.
+    /// The timeouts that the daemon uses.
     timeouts: Timeouts,
     began: Instant,
     changes: Receiver<Change>,
@@ -317,7 +318,7 @@ impl<W: Fn()> Thread<W> {
         }
     }
 
-    /// Reads the slot of this node until there is an error.
+    /// Polls this node's slot until an error occurs.
     fn watch(&self) -> Result<Ended, Error> {
         let mut disk = self.open(&self.path)?;
         let slot = disk.claim(&self.node)?;
@@ -343,7 +344,7 @@ impl<W: Fn()> Thread<W> {
                     if disk.mail(slot)? == old {
                         disk.put(slot, &new)?;
                     }
-                    // Nobody waits any longer if it took too long.
+                    // The receiver may have timed out.
                     done.map(|done| done.send(()));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -360,7 +361,7 @@ impl<W: Fn()> Thread<W> {
         }
     }
 
-    /// A report that finds no room is dropped: the next one says the same.
+    /// Drops the report if the queue is full; the next one repeats the information.
     fn report(&self, began: Duration, seen: Seen) -> Result<(), Ended> {
         match self.reports.try_send(Report { began, disk: self.disk, seen }) {
             Err(TrySendError::Disconnected(_)) => Err(Ended),

@@ -2,8 +2,8 @@
 
 use crm_settings::environment::{Environment, VARIABLES};
 
-/// Reads the environment files. What the process was started with takes precedence: systemd gives
-/// it the same files, and somebody who starts it by hand may want something else.
+/// Reads the environment files. The process environment takes precedence: systemd loads the same files, and a
+/// manual start may override them.
 ///
 /// # Errors
 /// If a file exists and cannot be read: it may configure SBD, on which the other nodes rely.
@@ -17,13 +17,13 @@ pub(crate) fn read() -> Result<Environment, text_files::Error> {
     Ok(environment)
 }
 
-/// Whether this node joins in standby; `None` to leave that as it is.
+/// Whether this node joins in standby; `None` keeps its previous state.
 pub(crate) fn start_standby(environment: &Environment) -> Option<bool> {
     let state = environment.word("PCMK_node_start_state").filter(|state| *state != "default");
     state.map(|state| state == "standby")
 }
 
-/// The PAM service that checks passwords unless another one is configured.
+/// The default PAM service.
 pub(crate) const PAM_SERVICE: &str = "login";
 
 /// The PAM service that checks the passwords of users from other hosts.
@@ -31,13 +31,13 @@ pub(crate) fn pam_service(environment: &Environment) -> &str {
     environment.get("CIB_pam_service").unwrap_or(PAM_SERVICE)
 }
 
-/// The port of remote nodes for which no other one is configured.
+/// The default port of remote nodes.
 pub(crate) fn remote_port(environment: &Environment) -> u16 {
     let port = environment.get("PCMK_remote_port").and_then(|text| text.trim().parse().ok());
     port.filter(|port| *port > 0).unwrap_or(crm_remote::PORT)
 }
 
-/// How many operations may run on this node at a time, if it has a limit of its own.
+/// This node's own limit on concurrent operations, if configured.
 pub(crate) fn action_limit(environment: &Environment) -> Option<u32> {
     environment.get("PCMK_node_action_limit")?.trim().parse().ok()
 }

@@ -1,6 +1,5 @@
-//! File operations whose results the main loop does not need immediately. They are carried out one
-//! after the other on a separate thread, so that the loop never waits for a disk and files change
-//! in the order of the effects.
+//! Background file I/O. Jobs run sequentially on a dedicated thread, so the main loop never blocks on a disk
+//! and files change in the order of the effects.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 
@@ -8,12 +7,12 @@ use tokio::sync::oneshot;
 
 use crate::queue::{self, Incoming};
 
-/// The maximum number of waiting errands.
+/// Maximum number of queued jobs.
 const WAITING_MAX: usize = 1024;
 
 type Errand = Box<dyn FnOnce() -> Vec<Incoming> + Send>;
 
-/// The sender to the thread.
+/// Handle to the worker thread.
 #[derive(Clone)]
 pub(crate) struct Errands(SyncSender<Errand>);
 
@@ -29,10 +28,10 @@ impl Errands {
         Ok(Errands(errands))
     }
 
-    /// Queues an errand, unless too many are waiting.
+    /// Queues a job.
     ///
     /// # Errors
-    /// In words, if it is not going to be done.
+    /// If the job cannot be queued, as when the queue is full.
     pub(crate) fn send(
         &self,
         errand: impl FnOnce() -> Vec<Incoming> + Send + 'static,
@@ -42,10 +41,10 @@ impl Errands {
         })
     }
 
-    /// Queues a query that is answered after all earlier errands.
+    /// Queues a query that runs after all earlier jobs.
     ///
     /// # Errors
-    /// In words, if it is not going to be done.
+    /// If the query cannot be run.
     pub(crate) async fn answer<T: Send + 'static>(
         &self,
         question: impl FnOnce() -> T + Send + 'static,

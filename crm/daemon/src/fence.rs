@@ -1,4 +1,4 @@
-//! Runs fence agents: options go to standard input, the exit code tells the result.
+//! Runs fence agents: options go to standard input, and the exit code is the result.
 //!
 //! Source: the fence-agents API (`FenceAgentAPI.md` of the fence-agents project).
 
@@ -23,20 +23,20 @@ use tracing::info;
 
 use crate::{complaints, environment, process};
 
-/// By this, agents of the package fence-agents know that the cluster limits their time, and lift their own
-/// timeouts. Pacemaker 2 sets both names.
+/// Signals to stock fence agents that the cluster enforces a timeout, so they disable their own. Pacemaker 2
+/// sets both names.
 const SERVICE: [(&str, &str); 2] =
     [("PCMK_service", "pacemaker-fenced"), ("HA_service", "pacemaker-fenced")];
-/// Where Linux shows the system UUID from SMBIOS.
+/// The sysfs file with the SMBIOS system UUID.
 const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
-/// What the reason says if an agent was killed, in front of the agent's last words.
+/// Part of the failure reason of a killed agent; precedes the agent's last output.
 const KILLED: &str = "was killed before it had finished";
 
-/// The settings of this node. A fencer that runs alone reads them when it first needs them.
+/// The settings of this node. A stand-alone fencer loads them on first use.
 static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
 
-/// Gives agents the settings that the daemon uses. They lack `SBD_DEVICE` unless it watches these disks: a message
-/// there would count as a fence although nobody reads it.
+/// Passes the daemon's settings to agents. `SBD_DEVICE` is omitted unless the daemon watches those disks:
+/// otherwise an unread message would count as successful fencing.
 pub(crate) fn use_environment(environment: &Environment) {
     ENVIRONMENT.get_or_init(|| environment.clone());
 }
@@ -46,8 +46,7 @@ pub(crate) fn system_uuid() -> String {
     std::fs::read_to_string(SYSTEM_UUID).unwrap_or_default()
 }
 
-/// Runs a fence agent, and kills it if it takes too long, or on a message on `stop`. The values in
-/// `secrets` are not shown.
+/// Runs a fence agent, and kills it on timeout or on a message on `stop`. The values in `secrets` are masked.
 pub(crate) async fn run_within(
     timeout: Duration,
     agent: &str,
@@ -66,11 +65,11 @@ pub(crate) async fn run_within(
         }
         () = tokio::time::sleep(timeout) => drop(kill),
     }
-    // It may have succeeded just now.
+    // The agent may have just succeeded.
     run.await.map_err(|failure| timed_out(agent, timeout.as_millis(), &failure))
 }
 
-/// The failure of an agent that was killed after its timeout, with what it said last.
+/// The failure of an agent that was killed on timeout, including its last output.
 fn timed_out(agent: &str, timeout_ms: u128, killed: &AgentFailure) -> AgentFailure {
     let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
     let reason = format!("{agent} has not answered within {timeout_ms} ms{said}");
@@ -94,7 +93,7 @@ pub(crate) async fn run(
     call(agent, command, options, secrets, kill).await
 }
 
-/// Gives an agent what it would inherit from Pacemaker, whose unit also loads the settings of SBD.
+/// Sets the environment that an agent would inherit from Pacemaker, whose unit also loads the SBD settings.
 fn prepare(
     agent: &str,
     command: &mut Command,
@@ -178,7 +177,7 @@ fn installed(agent: &str) -> Option<PathBuf> {
     folders.map(|folder| folder.join(agent)).find(|path: &PathBuf| Path::exists(path))
 }
 
-/// The device of an operation on a fence device as a resource, with its parameters.
+/// Builds the device from an operation on a fence device resource.
 fn device(operation: &Operation) -> Device {
     let own = |name: &str| !name.starts_with("CRM_meta_") && name != "crm_feature_set";
     Device {
@@ -199,8 +198,7 @@ pub(crate) async fn monitor(
     ask(&device(operation), "monitor", operation.timeout_ms, secrets, kill).await
 }
 
-/// Has a device carry out an action that concerns no node, within its own timeout and as often as it
-/// allows.
+/// Runs a device action that has no target, with the device's own timeout and retries.
 pub(crate) async fn ask(
     device: &Device,
     action: &str,
@@ -262,7 +260,7 @@ mod tests {
         }
     }
 
-    /// The reason is part of the fencing history, which everybody can read.
+    /// The reason is part of the fencing history, which all users can read.
     #[tokio::test]
     async fn the_reason_of_a_failure_has_no_secrets() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,9 +1,9 @@
-//! The CIB on disk: durable, verified, with backups. A damaged file is renamed and reported.
+//! The CIB on disk: durable, verified, with backups. A corrupt file is renamed and reported.
 //!
-//! Changes are appended to `cib.journal`; [`disk::Save`] tells when `cib.xml` follows. That is
-//! replaced by a rename. Its digest file is replaced before that, and contains the digests of the
-//! new file and of the previous one, so that a crash at any moment leaves a file with a matching
-//! digest. The journal is emptied last, and names the file that it continues.
+//! Changes are appended to `cib.journal`; [`disk::Save`] determines when `cib.xml` is rewritten, by an atomic
+//! rename. The digest file is replaced first and contains the digests of both the new and the previous file,
+//! so a crash at any point leaves a file with a matching digest. The journal is truncated last, and
+//! identifies the file that it extends.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -32,7 +32,7 @@ const ROOM_TO_GROW: usize = 1 << 20;
 /// backed up. Otherwise a stream of changes would replace all older backups.
 const BACKUP_PAUSE: Duration = Duration::from_secs(1);
 
-/// The folder with `cib.xml`, its journal and its backups.
+/// The directory with `cib.xml`, its journal and its backups.
 pub struct CibFiles {
     dir: PathBuf,
     state: Mutex<State>,
@@ -44,7 +44,7 @@ struct State {
     backed_up: Option<Instant>,
     /// The digest of `cib.xml`.
     digest: Option<String>,
-    /// The journal, once this daemon has written `cib.xml`.
+    /// The journal; open once this daemon has written `cib.xml`.
     journal: Option<(File, Tail)>,
 }
 
@@ -52,7 +52,7 @@ struct State {
 pub struct Loaded {
     /// The CIB to start with.
     pub doc: Doc,
-    /// What an operator should know about its state.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
 
@@ -60,13 +60,13 @@ impl CibFiles {
     /// Opens the files in `dir`, which is created if necessary.
     ///
     /// # Errors
-    /// If the folder cannot be made.
+    /// If the directory cannot be created.
     pub fn open(dir: &Path) -> io::Result<CibFiles> {
         fs::create_dir_all(dir)?;
         Ok(CibFiles { dir: dir.to_owned(), state: Mutex::default() })
     }
 
-    /// The folder with the files.
+    /// The directory with the files.
     pub fn folder(&self) -> &Path {
         &self.dir
     }
@@ -75,12 +75,12 @@ impl CibFiles {
         self.dir.join(name)
     }
 
-    /// Reads the CIB: `cib.xml`, or else the newest intact backup, or else an empty CIB. If a crash
-    /// has left changes in the journal, they are moved to `cib.xml`.
+    /// Reads the CIB: `cib.xml`, or else the newest intact backup, or else an empty CIB. Changes that a crash
+    /// left in the journal are checkpointed into `cib.xml`.
     ///
     /// # Errors
-    /// If a file is there but cannot be read, or a damaged one cannot be set aside: starting with
-    /// something else would then lose it.
+    /// If a file exists but cannot be read, or a corrupt one cannot be renamed: starting with another CIB
+    /// would lose it.
     pub fn load(&self) -> io::Result<Loaded> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let journal = read_if_there(&self.path(JOURNAL))?.unwrap_or_default();
@@ -120,7 +120,7 @@ impl CibFiles {
         Ok(Loaded { doc: cib_store::empty_cib(), warnings })
     }
 
-    /// Deals with the journal of what was read.
+    /// Handles the journal of the CIB that was read.
     fn loaded(
         &self,
         state: &mut State,
@@ -144,7 +144,7 @@ impl CibFiles {
         if found.journal == Found::Foreign {
             warnings.push(self.set_journal_aside()?);
         }
-        // The next whole CIB that is written contains the changes as well.
+        // The next full write of the CIB includes these changes.
         if let Err(error) = self.move_journal(state, &found) {
             warnings.push(format!(
                 "the changes in {} cannot be moved to cib.xml yet: {error}",
@@ -154,7 +154,7 @@ impl CibFiles {
         Ok(Loaded { doc: found.cib(), warnings })
     }
 
-    /// Moves changes that were read from the journal to `cib.xml`, and removes the journal.
+    /// Checkpoints the recovered changes into `cib.xml`, and removes the journal.
     fn move_journal(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
         state.digest = Some(found.digest.clone());
         if let Found::Changes { made: 1.., .. } = found.journal {
@@ -170,7 +170,7 @@ impl CibFiles {
         }
     }
 
-    /// Keeps a journal that continues another `cib.xml`; returns the message about it.
+    /// Backs up a journal that belongs to a different `cib.xml`, and returns a warning.
     fn set_journal_aside(&self) -> io::Result<String> {
         let (path, aside) = (self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
         fs::rename(&path, &aside)?;
@@ -182,11 +182,11 @@ impl CibFiles {
         ))
     }
 
-    /// Stores a CIB, or changes of the one stored last, durably: once this returns, they survive a
-    /// power failure. Changes can only follow a whole CIB that was stored here.
+    /// Durably stores a CIB, or changes to the last stored one: once this returns, they survive a power
+    /// failure. Changes may only follow a full CIB that was stored here.
     ///
     /// # Errors
-    /// If the disk is full or fails; what was stored before is then still there.
+    /// If the disk is full or fails; the previously stored data remains intact.
     pub fn save(&self, save: &Save) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match save {
@@ -195,11 +195,11 @@ impl CibFiles {
         }
     }
 
-    /// Moves what is in the journal to `cib.xml`, for those who use it while no daemon runs. That may
-    /// be Pacemaker.
+    /// Checkpoints the journal into `cib.xml`, for programs that read it while no daemon runs, including
+    /// Pacemaker.
     ///
     /// # Errors
-    /// If the disk is full or fails. The next daemon does it then.
+    /// If the disk is full or fails. The next daemon then does the checkpoint.
     pub fn finish(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let journal = read_if_there(&self.path(JOURNAL))?.unwrap_or_default();
@@ -209,13 +209,12 @@ impl CibFiles {
                 self.hand_over(&found.stored)
             }
             Err(ReadError::Io(error)) => Err(error),
-            // The next daemon says what is wrong with them.
+            // The next daemon reports the corruption.
             Ok(_) | Err(ReadError::Damaged(_)) => Ok(()),
         }
     }
 
-    /// Writes the files as Pacemaker expects them: it accepts a single digest, and runs as a user who
-    /// has to own them.
+    /// Writes the files as Pacemaker expects them: with a single digest, and owned by its user.
     fn hand_over(&self, stored: &Doc) -> io::Result<()> {
         const NEW: &str = "cib.xml.spare";
         let files = disk::to_bytes(stored);
@@ -228,7 +227,7 @@ impl CibFiles {
         for (name, bytes) in all {
             let mut file = folder.create(NEW)?;
             file.write_all(&bytes)?;
-            // A daemon without root's rights cannot do that, and Pacemaker would not run there.
+            // This fails without root privileges, but Pacemaker would not run in such a setup.
             let _ = owner.give(&file);
             file.sync_all()?;
             folder.rename(NEW, name)?;
@@ -238,7 +237,7 @@ impl CibFiles {
 
     /// Replaces `cib.xml`, and empties the journal.
     fn replace(&self, state: &mut State, stored: &Doc) -> io::Result<()> {
-        // It continues what is being replaced.
+        // The journal extends the file that is being replaced.
         state.journal = None;
         let files = disk::to_bytes(stored);
         let path = self.path("cib.xml");
@@ -260,9 +259,8 @@ impl CibFiles {
         Ok(())
     }
 
-    /// Writes a file as large as the CIB, with some reserve, and deletes it again. A node that
-    /// cannot do that could not store the changes that the cluster acknowledges, so it should not
-    /// join.
+    /// Checks for disk space by writing and deleting a file somewhat larger than the CIB. A node that fails
+    /// this could not store acknowledged changes, and should not join.
     ///
     /// # Errors
     /// If the disk is full or fails.
@@ -275,7 +273,7 @@ impl CibFiles {
         written.and(removed)
     }
 
-    /// Saves a CIB that lost against another one; returns the path.
+    /// Backs up a superseded CIB and returns the path.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -291,7 +289,7 @@ impl CibFiles {
         self.path(&format!("{name}-{n}"))
     }
 
-    /// The previous CIB becomes a backup, under the next number.
+    /// Backs up the previous CIB under the next number.
     fn back_up(&self, state: &mut State, path: &Path) -> io::Result<()> {
         if state.backed_up.is_some_and(|at| at.elapsed() < BACKUP_PAUSE) {
             return Ok(());
@@ -345,7 +343,7 @@ enum ReadError {
     Damaged(String),
 }
 
-/// Reads a CIB and, if it continues that, the journal.
+/// Reads a CIB and replays the journal if it belongs to that CIB.
 fn read_checked(path: &Path, journal: &[u8]) -> Result<Option<Recovered>, ReadError> {
     let Some(xml) = read_if_there(path).map_err(ReadError::Io)? else { return Ok(None) };
     let mut sig_path = path.as_os_str().to_owned();
@@ -369,7 +367,7 @@ fn append(state: &mut State, changes: &[Change]) -> io::Result<()> {
     };
     file.write_all(&tail.append(changes))?;
     file.sync_data()?;
-    // After a failure nothing may follow, since the last line may be incomplete.
+    // Keep the journal only on success: after a failure, its last line may be incomplete.
     state.journal = Some((file, tail));
     Ok(())
 }
@@ -380,10 +378,10 @@ fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Opens an empty file that has no other name and that only its owner can read. An existing file is
-/// reused if it meets these conditions: creating and deleting files costs more than writing them.
+/// Opens an empty, owner-only file with no other hard links. An existing file that meets these conditions is
+/// reused: creating and deleting files costs more than writing them.
 fn open_to_write(path: &Path) -> io::Result<File> {
-    // Does not follow a link: the folder belongs to another user.
+    // Do not follow symlinks: the directory belongs to another user.
     let options = || -> OpenOptions {
         let mut options = File::options();
         options.write(true).mode(0o600).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
@@ -400,7 +398,7 @@ fn open_to_write(path: &Path) -> io::Result<File> {
             fs::remove_file(path)?;
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        // It was a link, or a pipe that nobody reads.
+        // The path is a symlink, or a FIFO without a reader.
         Err(error) if matches!(error.raw_os_error(), Some(libc::ELOOP | libc::ENXIO)) => {
             fs::remove_file(path)?;
         }
@@ -409,8 +407,8 @@ fn open_to_write(path: &Path) -> io::Result<File> {
     options().create_new(true).open(path)
 }
 
-/// Renames `new` to `path`. The file that had this name gets the name of `new`, if the file system
-/// can exchange names atomically; otherwise it is deleted.
+/// Renames `new` to `path`. The old file is swapped to `new` if the file system supports an atomic exchange;
+/// otherwise it is deleted.
 fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
         Ok(()) => Ok(()),
@@ -440,7 +438,7 @@ mod tests {
         files.save(&Save::Whole(Arc::new(doc.clone())))
     }
 
-    /// What the only member of a cluster has written: its CIB, then one change after the other.
+    /// The writes of a single-member cluster: a full CIB followed by `count` changes.
     fn changes(count: u32) -> Vec<Save> {
         let node = membership_base::NodeId(1);
         let mut store = cib_store::Store::new(cib_store::Setup {
@@ -526,7 +524,7 @@ mod tests {
         assert!(before.contains("epoch=\"0\""), "it is behind: {before}");
         let mode = fs::metadata(dir.path().join(JOURNAL)).unwrap().mode();
         assert_eq!(mode & 0o777, 0o600);
-        // Without a word from the daemon that has written them.
+        // Load without a clean shutdown of the writing daemon.
         let loaded = CibFiles::open(dir.path()).unwrap().load().unwrap();
         assert_eq!((epoch(&loaded), loaded.warnings.len()), ("5", 0));
         assert!(fs::read_to_string(&path).unwrap().contains("epoch=\"5\""));
@@ -554,7 +552,7 @@ mod tests {
         assert!(files.save(&written[1]).is_err());
         files.save(&written[0]).unwrap();
         files.save(&written[1]).unwrap();
-        // It can no longer be written.
+        // Make journal writes fail.
         let full = File::options().write(true).open("/dev/full").unwrap();
         if let Some((journal, _)) = &mut files.state.lock().unwrap().journal {
             *journal = full;
@@ -588,7 +586,7 @@ mod tests {
         let files = CibFiles::open(dir.path()).unwrap();
         changes(2).iter().for_each(|save| files.save(save).unwrap());
         let journal = fs::read(dir.path().join(JOURNAL)).unwrap();
-        // An operator puts another file there.
+        // An operator replaces the file.
         fs::remove_file(dir.path().join("cib.xml.sig")).unwrap();
         fs::write(dir.path().join("cib.xml"), cib(9).root().to_xml(Style::Pretty)).unwrap();
         let loaded = CibFiles::open(dir.path()).unwrap().load().unwrap();

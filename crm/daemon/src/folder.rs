@@ -1,8 +1,8 @@
-//! Safe writes as root to folders that other users may change.
+//! Safe writes as root to directories that other users can modify.
 //!
-//! The folder is opened once, and refused if it is a link. Files in it are newly created (except
-//! for logs), and change owner through their descriptor. So a link that somebody puts in place of a
-//! file is replaced, and never written through.
+//! The directory is opened once, and rejected if it is a symlink. Files in it are always newly created
+//! (except for logs), and their owner is changed through the descriptor. A symlink planted in place of a file
+//! is therefore replaced, never followed.
 
 use std::fs::File;
 use std::io;
@@ -13,20 +13,19 @@ use nix::fcntl::{OFlag, open, openat, renameat};
 use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Group, Uid, UnlinkatFlags, User, fchown, unlinkat};
 
-/// An open folder.
+/// An open directory.
 pub(crate) struct Folder {
     fd: OwnedFd,
 }
 
 impl Folder {
-    /// Opens a folder.
+    /// Opens a directory.
     pub(crate) fn open(path: &Path) -> io::Result<Folder> {
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC | OFlag::O_RDONLY;
         Ok(Folder { fd: open(path, flags, Mode::empty())? })
     }
 
-    /// Creates a file that only its owner can read. It replaces whatever has the name, except a
-    /// folder.
+    /// Creates an owner-only file, replacing any existing entry except a directory.
     pub(crate) fn create(&self, name: &str) -> io::Result<File> {
         self.remove(name)?;
         let flags =
@@ -34,8 +33,8 @@ impl Folder {
         Ok(File::from(openat(&self.fd, name, flags, Mode::from_bits_truncate(0o600))?))
     }
 
-    /// Opens a file to append to it, or creates it. A link is refused, and a pipe without a reader
-    /// is not waited for.
+    /// Opens or creates a file for appending. Rejects symlinks, and does not block on a FIFO without a
+    /// reader.
     pub(crate) fn append(&self, name: &str, mode: u32) -> io::Result<File> {
         let flags = OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_CREAT | OFlag::O_NONBLOCK;
         let flags = flags | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -55,13 +54,13 @@ impl Folder {
         }
     }
 
-    /// Changes the owner of the folder itself.
+    /// Changes the owner of the directory itself.
     pub(crate) fn give(&self, owner: &Owner) -> io::Result<()> {
         owner.give(&self.fd)
     }
 }
 
-/// The owner of files that other programs of the cluster use: its user and group, if they exist.
+/// The cluster user and group, if they exist. They own the files that other cluster programs use.
 #[derive(Default)]
 pub(crate) struct Owner(Option<(Uid, Gid)>);
 
@@ -72,7 +71,7 @@ impl Owner {
         Owner(user.zip(group).map(|(user, group)| (user.uid, group.gid)))
     }
 
-    /// Gives it an open file.
+    /// Changes the owner of an open file.
     pub(crate) fn give(&self, file: impl AsFd) -> io::Result<()> {
         match self.0 {
             Some((user, group)) => Ok(fchown(file, Some(user), Some(group))?),

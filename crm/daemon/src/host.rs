@@ -1,4 +1,4 @@
-//! How this host is ended: by the other nodes' will, or because it cannot go on.
+//! Self-fencing of this host, on request of its peers or after a fatal error.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -18,11 +18,10 @@ use crate::log::Log;
 
 /// The initial PID namespace (`PROC_PID_INIT_INO` of the kernel).
 const HOST_NAMESPACE: &str = "pid:[4026531836]";
-/// How long a host that is to be restarted may take to write its files. Every further moment is a
-/// risk: the others count on this host to be down.
+/// Timeout for syncing files before a reset. It is short because the peers rely on this host being down.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
-/// How this host ends itself: `SBD_TIMEOUT_ACTION`.
+/// The self-fence action: `SBD_TIMEOUT_ACTION`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeoutAction {
     /// Whether to write files to disk when the daemon stops feeding the watchdog.
@@ -32,7 +31,7 @@ pub(crate) struct TimeoutAction {
 
 impl TimeoutAction {
     /// # Errors
-    /// If it is not understood.
+    /// If the value is invalid.
     pub(crate) fn configured(environment: &Environment) -> anyhow::Result<TimeoutAction> {
         let mut action = TimeoutAction { flushes: true, fence: Fence::Reset };
         let text = environment.get("SBD_TIMEOUT_ACTION").unwrap_or_default();
@@ -53,14 +52,14 @@ impl TimeoutAction {
     }
 }
 
-/// Has all files written, without waiting for that.
+/// Starts a sync of all files without waiting for it.
 pub(crate) fn flush() {
     within(Duration::ZERO, nix::unistd::sync);
 }
 
-/// Ends the host at once, as `PCMK_panic_action` says. Nothing is shut down in an orderly way:
-/// the other nodes take over the resources of this one, so every moment counts. `before_crash` is
-/// called if the kernel is about to be crashed. Returns only if that is not possible.
+/// Self-fences immediately, as configured by `PCMK_panic_action`. There is no graceful shutdown, because the
+/// peers are taking over this host's resources. `before_crash` is called before crashing the kernel. Returns
+/// only on failure.
 pub(crate) fn panic(
     environment: &Environment,
     log: &Log,
@@ -68,34 +67,33 @@ pub(crate) fn panic(
 ) -> nix::Error {
     let action = environment.word("PCMK_panic_action");
     if action.is_some_and(|action| action.starts_with("sync-")) {
-        // The last lines are those that say why.
+        // Flush the last log lines, which contain the reason.
         log.finish();
         within(SYNC_TIME, nix::unistd::sync);
     }
     end(on_panic(environment), before_crash)
 }
 
-/// With SBD, its setting counts unless there is another one.
+/// With SBD, its action is the default.
 fn on_panic(environment: &Environment) -> Fence {
     match environment.word("PCMK_panic_action") {
         Some(action) if action.ends_with("crash") => Fence::Crashdump,
         Some(action) if action.ends_with("off") => Fence::Off,
         Some(_) => Fence::Reset,
-        // What is wrong with it was said at the start.
+        // An invalid value was already reported at startup.
         None => TimeoutAction::configured(environment).map_or(Fence::Reset, |action| action.fence),
     }
 }
 
-/// Ends this host at once. `before_crash` is called if its kernel is about to be crashed. Returns only if
-/// that is not possible.
+/// Self-fences immediately. `before_crash` is called before crashing the kernel. Returns only on failure.
 pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
     if fence == Fence::Crashdump
         && let Err(reason) = command_kernel("c", before_crash)
     {
         error!("the kernel cannot be crashed ({reason}): the host is restarted instead");
     }
-    // reboot(2) first shuts down all devices, among them the watchdog. That may take long, and
-    // programs go on meanwhile.
+    // reboot(2) first shuts down all devices, including the watchdog. That may be slow, and processes keep
+    // running meanwhile.
     let mode = if fence == Fence::Off {
         let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
         RebootMode::RB_POWER_OFF
@@ -107,7 +105,7 @@ pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
     error
 }
 
-/// Has the kernel do something at once, after `before`: proc(5), "/proc/sysrq-trigger".
+/// Calls `before`, then triggers a SysRq command: proc(5), "/proc/sysrq-trigger".
 fn command_kernel(key: &str, before: impl FnOnce()) -> Result<(), String> {
     if is_container() {
         return Err("a container shares it with its host".to_owned());
@@ -115,30 +113,31 @@ fn command_kernel(key: &str, before: impl FnOnce()) -> Result<(), String> {
     trigger(Path::new("/proc/sysrq-trigger"), key, before).map_err(|error| error.to_string())
 }
 
-/// Calls `before` only if the file can be written to: it may take away what else would end the host.
+/// Calls `before` only if the file is writable, because it may disable the fallback that would reset the
+/// host.
 fn trigger(file: &Path, key: &str, before: impl FnOnce()) -> io::Result<()> {
     let mut file = File::options().write(true).open(file)?;
     before();
     file.write_all(key.as_bytes())
 }
 
-/// Whether this is not the whole machine. Its kernel and its watchdog belong to others then.
+/// Whether this host is a container, which does not own the kernel or the watchdog.
 pub(crate) fn is_container() -> bool {
     is_within_host(fs::read_link("/proc/self/ns/pid").ok().as_deref())
 }
 
-/// Without `/proc`, nobody knows.
+/// Without `/proc`, this cannot be determined.
 fn is_within_host(pid_namespace: Option<&Path>) -> bool {
     pid_namespace != Some(Path::new(HOST_NAMESPACE))
 }
 
-/// Does something that may hang, and waits for it for a limited time.
+/// Runs work that may hang, and waits for it with a timeout.
 fn within(limit: Duration, work: impl FnOnce() + Send + 'static) {
     let (done, is_done) = mpsc::channel();
     let thread = std::thread::Builder::new().name("systole-sync".to_owned());
     let started = thread.spawn(move || {
         work();
-        // Nobody waits any longer if it took too long.
+        // The receiver may have timed out.
         let _ = done.send(());
     });
     if started.is_ok() {

@@ -1,4 +1,4 @@
-//! Logs settings of the CIB that have no effect, each once while it is there.
+//! Logs CIB settings that have no effect, once each for as long as they are configured.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use cib_xml::Doc;
 use tracing::warn;
 
-/// What has been logged of the current configuration.
+/// The warnings already logged for the current configuration.
 #[derive(Clone, Default)]
 pub(crate) struct IdleSettings(Arc<Mutex<BTreeSet<String>>>);
 
 impl IdleSettings {
-    /// Logs what is new in this CIB.
+    /// Logs the warnings that are new in this CIB.
     pub(crate) fn log(&self, cib: &Doc) {
         self.new_in(cib).iter().for_each(|text| warn!("{text}"));
     }

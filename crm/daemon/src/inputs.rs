@@ -1,10 +1,9 @@
-//! The inputs of plans on disk, where other programs look for them: `pe-input-N.bz2`,
-//! `pe-warn-N.bz2` if there was a warning (about a fence, for instance), and `pe-error-N.bz2` if
-//! there was an error. Each series counts from 0 to the maximum that the cluster option sets, then
-//! starts again; `SERIES.last` contains the next number. An input that is identical to the previous
-//! one is not written again: its plan then refers to the same file.
+//! Scheduler inputs on disk, under the names that other programs expect: `pe-input-N.bz2`, `pe-warn-N.bz2`
+//! after a warning (about fencing, for instance), and `pe-error-N.bz2` after an error. Each series counts
+//! from 0 to the maximum set by its cluster option, then wraps; `SERIES.last` contains the next number. An
+//! input that is identical to the previous one is not written again: its plan refers to the same file.
 //!
-//! They contain the complete CIB, so only root and the cluster's user may read them.
+//! The files contain the complete CIB, so only root and the cluster user may read them.
 
 use std::fs;
 use std::io::{self, Write};
@@ -56,7 +55,7 @@ impl Series {
     }
 }
 
-/// Assigns the numbers. It does not access the disk after it has been created.
+/// Allocates file numbers. Accesses the disk only during construction.
 pub(crate) struct Numbers {
     dir: PathBuf,
     /// The next number of each series.
@@ -111,7 +110,7 @@ impl Numbers {
         Some((path.clone(), Some(New { path, last, series, before })))
     }
 
-    /// The latest input was not written, so its number is free again.
+    /// Releases the number of the latest input, which was not written.
     pub(crate) fn take_back(&mut self, new: New) {
         (self.next[new.series as usize], self.last) = new.before;
     }
@@ -128,7 +127,7 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
     if is_new {
         fs::DirBuilder::new().recursive(true).mode(0o750).create(dir)?;
     }
-    // The owner of the folder may have put links there.
+    // The directory's owner may have planted symlinks.
     let folder = Folder::open(dir)?;
     if is_new {
         folder.give(owner)?;

@@ -1,8 +1,8 @@
-//! The socket for tools. The kernel tells who is at the other end.
+//! The socket for tools. Peers are identified by their socket credentials.
 //!
-//! Root, the cluster's own user and the members of its group are served; all others get an error
-//! and are disconnected before anything is read. The number of connections is limited for each
-//! user, and requests and replies have time limits, so that nobody can block others.
+//! Root, the cluster user and members of the cluster group are served; all others get an error and are
+//! disconnected before anything is read. Per-user connection limits and timeouts on requests and replies keep
+//! any client from blocking others.
 
 mod login;
 mod peer;
@@ -33,23 +33,23 @@ use slots::{Slot, Slots};
 
 use crate::tasks;
 
-/// The number of replies and events that may wait for a slow reader before it is disconnected.
+/// Maximum number of queued replies and events before a slow reader is disconnected.
 const BACKLOG_MAX: usize = 4096;
-/// The number of requests that may wait for the main loop: those of root and the cluster's user,
-/// and those of all others.
+/// Capacity of each of the main loop's two request queues: one for root and the cluster user, one for all
+/// others.
 const QUEUE_MAX: usize = 256;
-/// The number of requests of one connection that are accepted before earlier ones have been
-/// answered. Users other than root and the cluster's own have only one.
+/// Maximum number of pipelined requests per connection. For users other than root and the cluster user, the
+/// limit is one.
 const AHEAD_MAX: usize = 64;
-/// The number of requests that the main loop takes before it looks at the cluster again.
+/// Maximum number of requests that the main loop takes before it handles cluster events again.
 const BATCH_MAX: usize = 16;
 /// The maximum size of a request, except from root and the cluster's user.
 const OTHERS_FRAME_MAX: usize = 1 << 20;
 /// The maximum time from the first byte of a request to the last.
 const FRAME_TIME: Duration = Duration::from_secs(60);
-/// How long a connection may be idle before a request, except those of root and the cluster's user.
+/// Idle timeout before a request. Does not apply to root and the cluster user.
 const BEGIN_TIME: Duration = Duration::from_secs(30);
-/// How long the peer may take to read a reply.
+/// Timeout for the peer to read a reply.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
 
 /// A request, with the channel for its reply.
@@ -74,26 +74,26 @@ impl Requests {
         }
     }
 
-    /// How many wait.
+    /// Number of queued requests.
     pub(crate) fn len(&self) -> usize {
         self.trusted.len() + self.others.len()
     }
 
-    /// Some requests of root or the cluster's user, and at most one of all others: each side is
-    /// served no matter how much the other one asks.
+    /// Takes a batch of requests from root or the cluster user, and at most one from other users, so that
+    /// neither side can starve the other.
     pub(crate) fn waiting(&mut self) -> impl Iterator<Item = ClientRequest> {
         let trusted = std::iter::from_fn(|| self.trusted.try_recv().ok()).take(BATCH_MAX);
         trusted.chain(self.others.try_recv().ok())
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 pub(crate) struct Desk {
     trusted: mpsc::Sender<ClientRequest>,
     others: mpsc::Sender<ClientRequest>,
     slots: Arc<Slots>,
     register: Register,
-    /// The cluster's own user, once it has been looked up.
+    /// The id of the cluster user, once it has been looked up.
     cluster: OnceLock<Option<u32>>,
     /// The PAM service that checks passwords.
     pam_service: String,
@@ -113,11 +113,10 @@ impl Desk {
         self.cluster.get().copied().flatten()
     }
 
-    /// Has a request from a remote node answered, with the permissions of the user of this name, who is in no
-    /// group.
+    /// Submits a request from a remote node with the permissions of `user`, without any groups.
     ///
     /// # Errors
-    /// The response, if nothing is asked.
+    /// The response to send if the request is not submitted.
     pub(crate) async fn ask(
         &self,
         user: &str,
@@ -141,7 +140,7 @@ impl Desk {
             Ok(slot) => {
                 let desk = Arc::clone(self);
                 tasks::spawn(async move {
-                    // If a tool hangs up or sends garbage, only the tool itself is affected.
+                    // A disconnect or malformed request affects only that client.
                     let _ = desk.serve(stream, credentials, slot).await;
                 });
             }
@@ -208,11 +207,11 @@ impl Desk {
 struct Limits {
     /// Bytes per request.
     frame: usize,
-    /// Requests before the first one is answered.
+    /// Maximum number of pipelined requests.
     ahead: usize,
-    /// Time until the next request begins.
+    /// Idle timeout before a request.
     begin: Option<Duration>,
-    /// Whether the peer is on another host, so that not every request is served.
+    /// Whether the peer is on another host, which restricts the allowed requests.
     remote: bool,
 }
 
@@ -233,7 +232,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
     }
     let listener =
         UnixListener::bind(path).with_context(|| format!("cannot listen at {}", path.display()))?;
-    // Every connection gets a reply, even if it is a refusal.
+    // Any user may connect, so that rejected users get an error message.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))
         .with_context(|| format!("cannot open {} to users", path.display()))?;
     let (desk, requests) = Desk::new(pam_service);
@@ -242,7 +241,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
     let remote = Remote::new(Arc::clone(&desk));
     tasks::spawn(async move {
         let user = peer::cluster_user().await;
-        // Nothing else sets it.
+        // This is the only writer.
         let _ = looks_up.cluster.set(user);
     });
     tasks::spawn(async move {
@@ -251,7 +250,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
-            // The peer may have hung up already.
+            // The peer may have disconnected already.
             if let Ok(credentials) = stream.peer_cred() {
                 desk.welcome(stream, credentials);
             }
@@ -263,8 +262,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
 /// Sends the reason and closes the connection.
 fn refuse(stream: &UnixStream, code: i32, reason: String) {
     if let Ok(frame) = crm_ipc::encode(&Response::Failed { code, reason }) {
-        // The message fits into the buffer of a new connection, and the peer may have hung up
-        // already.
+        // The message fits into the buffer of a new connection, and the peer may have disconnected already.
         let _ = stream.try_write(&frame);
     }
 }
@@ -272,7 +270,7 @@ fn refuse(stream: &UnixStream, code: i32, reason: String) {
 /// The replies to one request.
 type Answers = mpsc::Receiver<Response>;
 
-/// Who is at the other end.
+/// The client of a connection.
 struct Peer<'a> {
     who: Who,
     register: &'a Register,
@@ -280,7 +278,7 @@ struct Peer<'a> {
 }
 
 impl Peer<'_> {
-    /// Checks the password of somebody else for this peer.
+    /// Checks another user's password on behalf of this peer.
     async fn check_login(&self, login: Login, from: &str) -> Response {
         if !is_trusted(&self.who.user) {
             let reason = format!("user {} may not check the passwords of others", self.who.user);
@@ -301,8 +299,7 @@ impl Peer<'_> {
     }
 }
 
-/// Reads requests until the tool closes the connection, as far ahead of the replies as `turns`
-/// allows.
+/// Reads requests until the client disconnects, as far ahead of the replies as `turns` allows.
 async fn take(
     mut stream: impl AsyncRead + Unpin,
     limits: Limits,
@@ -348,7 +345,7 @@ async fn take(
     }
 }
 
-/// Replies without the main loop, when it is this request's turn.
+/// Replies in request order without involving the main loop.
 async fn reply(turns: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {
     let (answer, answers) = mpsc::channel(1);
     answer.send(response).await?;
@@ -413,8 +410,8 @@ async fn answer(
     Ok(timeout(ANSWER_TIME, stream.flush()).await??)
 }
 
-/// The next item of a queue. Replies that are ready together are sent together, but none waits for
-/// a later one.
+/// Returns the next item of a queue, flushing before it blocks. This batches ready replies without delaying
+/// any of them.
 async fn next_or_flush<T>(
     queue: &mut mpsc::Receiver<T>,
     stream: &mut (impl AsyncWrite + Unpin),

@@ -1,6 +1,6 @@
-//! The file in the runtime directory with the node's transient attributes, for the daemon that follows a crash.
+//! Stores the node's transient attributes in the runtime directory, for recovery after a daemon crash.
 //!
-//! It is readable only by root, and not synced: a power failure ends the attributes too.
+//! The file is readable only by root, and is not fsynced: a power failure clears the attributes anyway.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub(crate) struct AttributeFile {
 }
 
 impl AttributeFile {
-    /// Also returns the attributes of the previous daemon, if that has crashed.
+    /// Opens the file, and returns the previous daemon's attributes if it crashed.
     ///
     /// # Errors
     /// If the boot of the host cannot be identified.

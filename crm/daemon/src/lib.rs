@@ -1,6 +1,6 @@
-//! The daemon: carries out the effects of one node's machines.
+//! The daemon: executes the effects of one node's machines.
 //!
-//! It translates and routes. All decisions are made in `crm-node` and below.
+//! It only translates and routes. All decisions are made in `crm-node` and below.
 
 mod addresses;
 mod agents;
@@ -67,17 +67,16 @@ pub use watch::watch_disks;
 pub struct Options {
     /// `corosync.conf`.
     pub config: PathBuf,
-    /// The folder with the CIB (`cib/`), the inputs of plans (`pengine/`), the history
-    /// (`systole/`), and the state of the ring.
+    /// The directory with the CIB (`cib/`), scheduler inputs (`pengine/`), the history (`systole/`), and the
+    /// ring state.
     pub state_dir: PathBuf,
-    /// The folder with the socket, and with the records of started resources (`started/`).
+    /// The directory with the socket and the records of started resources (`started/`).
     pub run_dir: PathBuf,
     /// The name of the local node; if it is not given, it is found by host name or address.
     pub node: Option<String>,
-    /// Use the Corosync that runs on this host, instead of a ring of our own.
+    /// Use the Corosync on this host instead of the built-in ring.
     pub on_corosync: bool,
-    /// The versions of the protocol between nodes to offer; others than [`PROTOCOL`] only to test how
-    /// releases work together.
+    /// The node protocol versions to offer. Differs from [`PROTOCOL`] only in mixed-release tests.
     pub versions: Versions,
 }
 

@@ -1,4 +1,4 @@
-//! What programs that use Corosync's libraries want of the daemon: the same as tools of root would.
+//! Handles requests from clients of Corosync's libraries like those of tools run by root.
 
 use cib_store::Who;
 use crm_api::{Request, Response};
@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use crate::ipc::ClientRequest;
 use crate::queue::{Incoming, Sender};
 
-/// Passes orders to the main loop. Whoever gives one does not wait.
+/// Forwards commands to the main loop without blocking the caller.
 pub(crate) fn orders(sender: Sender) -> Box<dyn Fn(Order) + Send> {
     let runtime = Handle::current();
     Box::new(move |order| {

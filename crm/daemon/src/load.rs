@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use crm_node::Load;
 
-/// How often. The kernel's figure is an average over a minute.
+/// Sampling interval. The kernel's value is a one-minute average.
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The figures of proc_loadavg(5).
 const LOAD: &str = "/proc/loadavg";
 
-/// Tells the load of this host from time to time.
+/// Samples the load of this host periodically.
 pub(crate) struct LoadMeter {
     read_at: Option<Instant>,
     /// See [`Load::limit`].

@@ -1,7 +1,7 @@
-//! Ensures that there is only one daemon: it locks its folders before it changes anything in them,
-//! and holds the locks until its process ends. Daemons that run alone share the lock of their folder.
+//! Ensures that only one daemon runs: it locks its directories before changing anything in them, and holds
+//! the locks until it exits. Stand-alone daemons take a shared lock.
 //!
-//! A directory with a newer format is refused before even the lock file is written.
+//! A directory with a newer format is rejected before even the lock file is written.
 
 use std::fs::{File, TryLockError};
 use std::io::{Read, Seek, Write};
@@ -13,7 +13,7 @@ use crm_stored::{RUN, STATE};
 
 use crate::Options;
 
-/// The name of the lock file in each folder; it contains the process id.
+/// The name of the lock file in each directory; it contains the process id.
 const NAME: &str = "systole.lock";
 
 /// Locks the runtime and state directories, and marks them with the formats of this release.
@@ -32,7 +32,7 @@ pub(crate) fn take_run_dir(run_dir: &Path) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-/// Ensures that the cluster's daemon does not run beside one that runs alone.
+/// Takes a shared lock, so that the cluster daemon cannot run beside a stand-alone one.
 pub(crate) fn share(run_dir: &Path) -> anyhow::Result<File> {
     lock(run_dir, File::try_lock_shared)
 }
@@ -71,7 +71,7 @@ fn lock(dir: &Path, way: fn(&File) -> Result<(), TryLockError>) -> anyhow::Resul
             return Err(error).with_context(|| format!("cannot lock {}", path.display()));
         }
     }
-    // It is only information, so failing to write it does not prevent the start.
+    // The content is only informational, so a write error does not prevent the start.
     let _ = file
         .set_len(0)
         .and_then(|()| file.rewind())

@@ -1,11 +1,11 @@
-//! The log of the daemon: to the standard error, to files and to the system log.
+//! The daemon's log: to standard error, files and the system log.
 //!
-//! The ring logs where `logging` of `corosync.conf` says, everything else where the environment
-//! file says (`PCMK_logfile` and others), as with Corosync and Pacemaker. Nobody who logs ever
-//! waits, above all not the ring: each of these places has a bounded queue and a thread of its own.
-//! Lines that do not fit are dropped, and their number is logged there. Where systemd's journal is
-//! the system log, its entries have fields for what they are about. A cluster node also keeps the
-//! latest messages in memory, for tools that ask all members.
+//! As with Corosync and Pacemaker, the ring logs according to `logging` in `corosync.conf`, and everything
+//! else according to the environment file (`PCMK_logfile` and others). Logging never blocks, least of all the
+//! ring: each destination has its own bounded queue and thread. Lines that do not fit are dropped, and their
+//! number is logged to that destination. If the system log is systemd's journal, entries have structured
+//! fields for their subject. A cluster node also keeps recent messages in memory for cluster-wide log
+//! queries.
 
 mod file;
 mod journal;
@@ -37,7 +37,7 @@ use recent::Recent;
 
 use crate::clock::wall_ms;
 
-/// How long an exiting daemon waits for unwritten lines, and how often it looks.
+/// Timeout and polling interval for flushing the log on exit.
 const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
@@ -50,7 +50,7 @@ pub struct Log(Arc<Shared>);
 
 struct Shared {
     places: RwLock<Arc<Places>>,
-    /// The settings that they follow from.
+    /// The settings from which the destinations are derived.
     settings: Mutex<(Logging, Environment)>,
     stderr: Output,
     syslog: Output,
@@ -58,11 +58,10 @@ struct Shared {
 }
 
 impl Log {
-    /// Starts to log to the standard error, which systemd (or whoever started the process)
-    /// collects. `SYSTOLE_LOG` sets what is logged there, such as `debug` or `crm_daemon=debug`.
-    /// Call [`Log::finish`] before the process ends.
+    /// Starts logging to standard error, which systemd or the parent process collects. `SYSTOLE_LOG` sets its
+    /// filter, such as `debug` or `crm_daemon=debug`. Call [`Log::finish`] before the process exits.
     pub fn start() -> Log {
-        // This only sets the name, and cannot fail with one that is constant.
+        // This only sets the name, and cannot fail with a constant.
         let _ = openlog(Some(c"systole"), LogFlags::LOG_PID, Facility::LOG_DAEMON);
         let log = Log(Arc::new(Shared {
             places: RwLock::new(Arc::new(Places::stderr_only())),
@@ -70,7 +69,7 @@ impl Log {
             stderr: stderr(),
             syslog: match Journal::of_host() {
                 Some(journal) => Output::start(move |line| journal.write(line)),
-                // A text with a zero in it cannot be logged.
+                // A message that contains a NUL cannot be logged.
                 None => Output::start(|line| {
                     syslog(Priority::new(line.severity, line.facility), line.message()).is_ok()
                 }),
@@ -83,17 +82,17 @@ impl Log {
         log
     }
 
-    /// Logs where these settings say.
+    /// Sets the log destinations from these settings.
     pub(crate) fn configure(&self, logging: &Logging, environment: &Environment) {
         self.change(|settings| *settings = (logging.clone(), environment.clone()));
     }
 
-    /// The section `logging` of `corosync.conf` has changed.
+    /// Applies a changed `logging` section of `corosync.conf`.
     pub(crate) fn reload(&self, logging: Logging) {
         self.change(|settings| settings.0 = logging);
     }
 
-    /// Logs details of the cluster as well, or no longer, whatever `PCMK_debug` says.
+    /// Enables or disables verbose cluster logging, overriding `PCMK_debug`.
     pub(crate) fn log_details(&self, on: bool) {
         self.change(|settings| settings.1.set("PCMK_debug", if on { "yes" } else { "no" }));
         match on {
@@ -114,7 +113,7 @@ impl Log {
         problems.iter().for_each(|text| warn!("{text}"));
     }
 
-    /// The variables by which resource agents log to the same places.
+    /// The variables that make resource agents log to the same destinations.
     pub(crate) fn for_agents(&self) -> Vec<(&'static str, String)> {
         self.places().for_agents.clone()
     }
@@ -126,19 +125,18 @@ impl Log {
         tracing::callsite::rebuild_interest_cache();
     }
 
-    /// Keeps the latest messages in memory from now on, without details.
+    /// Starts keeping recent messages in memory, excluding debug messages.
     pub(crate) fn keep_recent(&self) {
-        // If they are kept already, that goes on.
+        // Has no effect if already started.
         let _ = self.0.recent.set(Recent::start(wall_ms()));
     }
 
-    /// What was logged from the first to the second time, in milliseconds since the epoch, as far as it
-    /// is still in memory.
+    /// Returns the messages still in memory for a time range, in milliseconds since the epoch.
     pub(crate) fn between(&self, span: (u64, u64)) -> NodeLog {
         self.0.recent.get().map(|recent| recent.between(span)).unwrap_or_default()
     }
 
-    /// Waits, for a limited time, until everything has been written.
+    /// Flushes all outputs, with a timeout.
     pub fn finish(&self) {
         let (places, start) = (self.places(), Instant::now());
         let files = places.all_files().map(|file| &file.output);
@@ -153,8 +151,8 @@ impl Log {
     }
 }
 
-/// The standard error. It is written without the lock that Rust has for it: while a pipe is blocked,
-/// everybody else who writes there would wait for that.
+/// The standard error output. Bypasses Rust's stderr lock, which would block all other writers while the pipe
+/// is full.
 fn stderr() -> Output {
     let mut file = std::io::stderr().as_fd().try_clone_to_owned().map(File::from);
     Output::start(move |line| {
@@ -206,8 +204,8 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 }
 
-/// A message as one line of limited length. It may quote a value or an agent, which must not be able to
-/// forge another entry.
+/// Formats a message as one line of bounded length. It may quote a value or agent output, which must not be
+/// able to forge a log entry.
 fn as_line(message: &str) -> String {
     single_line(&shortened(message, MESSAGE_MAX)).into_owned()
 }

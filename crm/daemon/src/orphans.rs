@@ -34,18 +34,18 @@ use record::{Action, Leader, Record};
 
 /// The environment variable that marks the processes of an action.
 const MARKER: &str = "SYSTOLE_ACTION_ID";
-/// How long an operation waits for killed processes to exit: half of its default timeout.
+/// How long an operation waits for killed processes to exit: half of the default operation timeout.
 pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the daemon's start waits for the signals to be sent. Reading the environment of a process
 /// that hangs in the kernel can block.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The limit for searches for processes that were forked during the previous search.
+/// Maximum number of scans for processes that were forked during the previous scan.
 const SEARCHES_MAX: usize = 16;
 
 static OF_DAEMON: OnceLock<Actions> = OnceLock::new();
 
-/// Kills what the previous daemon has left, and records all actions of this process from now on. The
-/// caller holds the lock of `run_dir`.
+/// Kills the previous daemon's leftover processes, and starts recording this daemon's actions. The caller
+/// holds the lock of `run_dir`.
 pub(crate) fn take_over(run_dir: &Path) -> anyhow::Result<()> {
     let directory = run_dir.join("actions");
     let actions = Actions::open(directory.clone())
@@ -116,7 +116,7 @@ impl Actions {
     /// Waits until no interrupted action on the resource of `command` has a process left.
     ///
     /// # Errors
-    /// If one has after `timeout`.
+    /// If a process is still alive after `timeout`.
     pub(crate) async fn wait_for_orphans(
         &self,
         command: &Command,
@@ -134,8 +134,8 @@ impl Actions {
         )))
     }
 
-    /// Marks `command` and records it. Without a record the action runs all the same: a failed stop
-    /// would get the node fenced.
+    /// Marks `command` and records it. The action runs even if recording fails, because a failed stop would
+    /// get the node fenced.
     pub(crate) fn begin(&self, command: &mut Command) -> Option<Recorded> {
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         let marker = format!("{}-{}-{number}", self.daemon.id, self.daemon.started);
@@ -164,7 +164,7 @@ impl Recorded {
         }
     }
 
-    /// The action is over.
+    /// Removes the record of the finished action.
     pub(crate) fn end(self) {
         remove(&self.path);
     }
@@ -196,7 +196,7 @@ fn remove(path: &Path) {
 struct Interrupted {
     path: PathBuf,
     record: Record,
-    /// Those that have not exited yet.
+    /// Killed processes that have not exited yet.
     killed: Vec<Process>,
 }
 
@@ -247,7 +247,7 @@ impl Interrupted {
 
 fn signal(processes: &[Process], signal: Signal) {
     for process in processes.iter().filter(|process| process.is_alive()) {
-        // It may have exited just now. One that survives is reported by `wait_for_orphans`.
+        // The process may have just exited. Survivors are reported by `wait_for_orphans`.
         let _ = kill(process.pid(), signal);
     }
 }

@@ -1,9 +1,9 @@
-//! How panics are handled: one in the policy engine costs a plan, one while the kernel's network events
-//! are read costs some of these, any other ends the daemon.
+//! Panic handling. A panic in the policy engine fails that plan, and one while reading the kernel's network
+//! events loses some events. Any other panic aborts the daemon.
 //!
-//! The policy engine is a pure function, so a panic leaves nothing half done; and if it ended the
-//! daemon, the next DC would panic on the same input. Any other panic may have interrupted a
-//! change, so it is treated like a crash.
+//! The policy engine is a pure function, so a panic leaves no inconsistent state; and if it aborted the
+//! daemon, the next DC would panic on the same input. Any other panic may have interrupted a change, so it is
+//! treated as a crash.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};
@@ -18,10 +18,10 @@ thread_local! {
     static LAST: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Makes every panic that is not contained end the process, whatever its thread.
+/// Makes every uncontained panic abort the process, on any thread.
 ///
-/// Panics are told in the log alone: Rust's own message could wait for a blocked standard error for
-/// ever, and the process would not end.
+/// Panics are reported only to the log: Rust's default message could block forever on standard error and keep
+/// the process alive.
 pub(crate) fn abort_unless_contained(log: Log) {
     std::panic::set_hook(Box::new(move |info| {
         for_log(info).lines().for_each(|line| error!("{line}"));
@@ -33,17 +33,17 @@ pub(crate) fn abort_unless_contained(log: Log) {
     }));
 }
 
-/// Runs `work` and contains its panics. It must not modify anything that outlives it.
+/// Runs `work` and catches its panics. `work` must not modify anything that outlives it.
 ///
 /// # Errors
-/// Where it panicked and why.
+/// The panic's location and message.
 pub(crate) fn contain<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     CONTAINED.set(true);
     let result = catch_unwind(AssertUnwindSafe(work));
     CONTAINED.set(false);
     result.map_err(|payload| {
         let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
-        // Includes the place if the hook is installed.
+        // Includes the location if the hook is installed.
         Some(LAST.take()).filter(|last| !last.is_empty()).or(text).unwrap_or_default()
     })
 }
@@ -54,7 +54,7 @@ fn in_words(info: &PanicHookInfo<'_>) -> String {
     format!("{reason}{}", place.unwrap_or_default())
 }
 
-/// With the name of the thread, and the stack if `RUST_BACKTRACE` is set.
+/// Formats a panic with the thread name, and a backtrace if `RUST_BACKTRACE` is set.
 fn for_log(info: &PanicHookInfo<'_>) -> String {
     let thread = std::thread::current();
     let text = format!("thread '{}' {info}", thread.name().unwrap_or("without a name"));
@@ -73,14 +73,14 @@ mod tests {
 
     use super::*;
 
-    /// Tells the test's second process, through its environment, that it is the second one.
+    /// Environment variable that marks the test's child process.
     const INSIDE: &str = "SYSTOLE_TEST_PANICS";
 
     #[test]
     fn a_contained_panic_is_told_and_every_other_one_ends_the_process() {
         if std::env::var_os(INSIDE).is_some() {
             abort_unless_contained(Log::start());
-            // In one piece, as the log writes to the same place.
+            // Use a single write, because the log also writes to stderr.
             let contained = format!("contained: {:?}", contain(|| panic!("a bug")));
             eprintln!("{contained}");
             let thread = std::thread::spawn(|| panic!("another bug"));
@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(output.status.signal(), Some(6), "{stderr}");
         assert!(stderr.contains("contained: Err(\"a bug at crm/daemon/src/panics.rs:"), "{stderr}");
         assert!(!stderr.contains("still here"), "{stderr}");
-        // The log was finished first.
+        // The log was flushed before the abort.
         assert!(stderr.contains("panicked at") && stderr.contains("another bug"), "{stderr}");
     }
 

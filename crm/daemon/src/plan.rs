@@ -1,10 +1,9 @@
 //! Runs the policy engine, which takes time and may fail.
 //!
-//! It runs on a thread instead of in a separate process: the snapshot of the CIB is shared and the
-//! plan is passed on directly, whereas a process would have to be started, and both would have to
-//! be serialised, for every event. The benefit of a process, that a bug in the engine does not end
-//! the daemon, is achieved by containing panics. A plan that takes too long is given up; since its
-//! thread cannot be killed, the number of such threads is limited.
+//! The engine runs on a thread rather than in a separate process: the CIB snapshot is shared and the plan is
+//! passed directly, with no process spawn or serialization per event. Catching panics provides the fault
+//! isolation that a process would. A plan that times out is abandoned; its thread cannot be killed, so the
+//! number of such threads is limited.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, TryLockError};
@@ -23,16 +22,16 @@ use crate::panics;
 const PLAN_TIME: Duration = Duration::from_secs(120);
 /// The stack size: enough for the deepest chains of resources. Only the used part costs memory.
 const STACK: usize = 64 << 20;
-/// The maximum number of threads whose plans were given up and that have not ended.
+/// Maximum number of threads still running an abandoned plan.
 const LOST_MAX: usize = 2;
 
 /// A plan, and the series that its input belongs to.
 pub(crate) struct Computed {
-    /// The CIB that it was made from.
+    /// The input CIB.
     pub(crate) cib: Arc<Doc>,
-    /// The time that it was made for.
+    /// The time that the plan was computed for.
     pub(crate) now: Time,
-    /// How long it took to make.
+    /// Planning time.
     pub(crate) took: Duration,
     pub(crate) transition: Transition,
     pub(crate) series: Series,
@@ -40,7 +39,7 @@ pub(crate) struct Computed {
     pub(crate) series_max: i64,
 }
 
-/// Why there is no plan.
+/// A planning failure.
 #[derive(Debug)]
 pub(crate) struct Failed {
     pub(crate) reason: String,
@@ -53,7 +52,7 @@ pub(crate) struct Failed {
 pub(crate) struct Planner {
     /// The number of threads that are computing.
     running: Arc<AtomicUsize>,
-    /// Reads the CIBs that they plan from.
+    /// Cache for parsing input CIBs.
     pub(crate) cache: Arc<Mutex<ModelCache>>,
 }
 
@@ -83,9 +82,9 @@ impl Planner {
                 Err(panic) => (Err(panic), None),
             };
             running.fetch_sub(1, Ordering::Relaxed);
-            // Nobody waits for a plan that was given up.
+            // The receiver is gone if the plan was abandoned.
             let _ = done.send(result);
-            // Freeing the data takes a while in a large cluster, and the plan does not wait for that.
+            // Freeing the data is slow in a large cluster, so it happens after the plan is sent.
             drop(data);
         };
         let thread = std::thread::Builder::new().name("systole-planner".to_owned());
@@ -105,8 +104,7 @@ impl Planner {
     }
 }
 
-/// Computes the plan for a CIB at a time. It comes with the data that it was made from, which remains to be
-/// freed.
+/// Computes the plan for a CIB at a time. Also returns the intermediate data, for the caller to free.
 pub(crate) fn compute(
     cache: &Mutex<ModelCache>,
     cib: Arc<Doc>,
@@ -116,9 +114,9 @@ pub(crate) fn compute(
     let (began, flags) = (Instant::now(), PlanFlags::to_carry_out());
     let model = match cache.try_lock() {
         Ok(mut cache) => cache.read(&cib, now),
-        // After a panic in there, it still has what it had read before, or nothing.
+        // After a panic, the cache still holds its previous content, or is empty.
         Err(TryLockError::Poisoned(cache)) => cache.into_inner().read(&cib, now),
-        // A plan that was given up may be reading still, and perhaps forever.
+        // An abandoned plan may still hold the lock, possibly forever.
         Err(TryLockError::WouldBlock) => Model::from_doc(&cib, now),
     };
     let model = Arc::new(model);

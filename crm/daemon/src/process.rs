@@ -20,10 +20,10 @@ use crate::{procfs, tasks};
 /// How much of each output stream is kept; the rest is read and discarded.
 pub(crate) const OUTPUT_MAX: usize = 256 << 10;
 
-/// By these variables the service manager and the daemon talk to each other. Programs would take them for
-/// their own: Podman, for example, would wait until a container reports that it is ready.
+/// Variables of the daemon's protocol with the service manager. Child processes must not inherit them:
+/// Podman, for example, would wait for a container to report readiness.
 const OF_DAEMON: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
-/// Decides which processes the kernel ends when memory runs out: proc(5).
+/// The OOM killer's score adjustment: proc(5).
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 
 /// How a process ended.
@@ -33,12 +33,11 @@ pub(crate) struct Ended {
     pub(crate) stderr: String,
 }
 
-/// Runs `command`, with `input` on its standard input, until it exits. A message on `kill`, or
-/// dropping its sender, kills the whole process group and waits for its end; the daemon does the
-/// latter only when it exits.
+/// Runs `command`, with `input` on its standard input, until it exits. A message on `kill`, or dropping its
+/// sender, kills the whole process group and waits for it to exit; the daemon drops the sender only on exit.
 ///
 /// # Errors
-/// If it cannot be started, or an action of the previous daemon on the same resource has a process
+/// If the command cannot be spawned, or an action of the previous daemon on the same resource has a process
 /// that cannot be killed.
 pub(crate) async fn run(
     command: Command,
@@ -87,7 +86,7 @@ async fn run_recorded(
         status = child.wait() => status?,
         _ = kill => {
             if let Some(group) = group {
-                // It may have ended just now; then there is nothing to kill.
+                // The group may have just exited.
                 let _ = killpg(group, Signal::SIGKILL);
             }
             let status = child.wait().await?;
@@ -108,7 +107,7 @@ fn spawn(mut command: Command) -> io::Result<Child> {
         command.env_remove(name);
     }
     let (daemon, is_exempt) = (getpid(), is_exempt_from_oom());
-    // An agent must not continue if nobody can learn its result.
+    // Kill the agent when the daemon dies, because its result would be lost.
     // SAFETY: prctl, getppid, open, write and close are async-signal-safe, and nothing is allocated.
     unsafe {
         command.pre_exec(move || {
@@ -118,7 +117,7 @@ fn spawn(mut command: Command) -> io::Result<Child> {
                 return Err(nix::Error::ESRCH.into());
             }
             if is_exempt {
-                // Better with this exemption than not at all.
+                // Run the agent even if the exemption cannot be removed.
                 let _ = end_exemption_from_oom();
             }
             Ok(())
@@ -127,20 +126,20 @@ fn spawn(mut command: Command) -> io::Result<Child> {
     command.spawn()
 }
 
-/// Whether the kernel spares this process when memory runs out, as the service's unit asks for.
+/// Whether this process is exempt from the OOM killer, as the service unit requests.
 fn is_exempt_from_oom() -> bool {
     std::fs::read_to_string(OOM_SCORE).is_ok_and(|score| score.starts_with('-'))
 }
 
-/// Has the kernel treat this process like any other. The services that an agent starts inherit the score, and
-/// one that uses up the memory has to be ended rather than the rest of the host.
+/// Removes the OOM exemption. Services started by an agent inherit the score, and one that exhausts memory
+/// must be killed rather than the rest of the host.
 fn end_exemption_from_oom() -> nix::Result<()> {
     let file = open(OOM_SCORE, OFlag::O_WRONLY, Mode::empty())?;
     write(file, b"0").map(drop)
 }
 
-/// Waits until no process of a killed group is left. One that hangs in the kernel, as a mount does
-/// while its disk is out of reach, ends, or even succeeds, only when the kernel lets it.
+/// Waits until no process of a killed group is left. A process blocked in the kernel, such as a mount of an
+/// unreachable disk, exits or even succeeds only once it is unblocked.
 async fn has_ended(group: Pid) {
     let mut pause = Duration::from_millis(5);
     while killpg(group, None).is_ok() && has_living_process(group) {
@@ -158,8 +157,8 @@ struct Capture {
     reader: JoinHandle<()>,
 }
 
-/// Reads a stream to its end. That may be long after the end of the process, because servers that
-/// an agent starts inherit its output.
+/// Reads a stream until end of file. That may be long after the process exits, because servers started by an
+/// agent inherit its output.
 fn capture(mut stream: impl AsyncRead + Unpin + Send + 'static) -> Capture {
     let text = Arc::new(Mutex::new(Vec::new()));
     let sink = Arc::clone(&text);

@@ -11,9 +11,9 @@ pub(crate) struct Process {
     pub(crate) parent: i32,
     pub(crate) group: i32,
     pub(crate) session: i32,
-    /// In clock ticks since boot. Together with the id it identifies the process.
+    /// Start time in clock ticks since boot. Together with the id, it identifies the process.
     pub(crate) started: u64,
-    /// It has exited and only waits for its parent.
+    /// The process has exited but has not been reaped.
     pub(crate) is_zombie: bool,
 }
 
@@ -43,12 +43,12 @@ impl Process {
         Pid::from_raw(self.id)
     }
 
-    /// Whether it is still the same process, and has not exited.
+    /// Whether the same process still exists and has not exited.
     pub(crate) fn is_alive(&self) -> bool {
         Process::read(self.id).is_some_and(|now| now.started == self.started && !now.is_zombie)
     }
 
-    /// The value of a variable in the environment that it was started with.
+    /// The value of a variable in the process's initial environment.
     pub(crate) fn variable(&self, name: &str) -> Option<String> {
         let environment = fs::read(format!("/proc/{}/environ", self.id)).ok()?;
         let mut entries = environment.split(|byte| *byte == 0);
@@ -58,7 +58,6 @@ impl Process {
     }
 }
 
-/// All processes.
 pub(crate) fn all() -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?)).collect()

@@ -1,9 +1,9 @@
-//! The queue of the main loop, limited in the number and in the size of its events.
+//! The main loop's event queue, bounded in count and in size.
 //!
-//! While the queue is full, whoever wants to add an event has to wait. If that is the ring's
-//! thread, the node falls silent, which is right if its main loop does not keep up. The loop waits for
-//! the ring's thread only to leave, and takes nothing more from it then. Events that the loop produces
-//! itself bypass the queue.
+//! Senders block while the queue is full. If the ring's thread blocks, the node stops responding to its
+//! peers, which is intended when its main loop cannot keep up. The loop waits for the ring's thread only when
+//! leaving, and discards its events then to avoid a deadlock. Events that the loop produces itself bypass the
+//! queue.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -17,7 +17,7 @@ use crate::ring::RingEvent;
 
 /// The maximum number of events.
 const WAITING_MAX: usize = 4096;
-/// The maximum size of waiting messages from the ring, in bytes; a larger one has to wait alone.
+/// Maximum total size of queued ring messages in bytes. A larger message is admitted only on its own.
 const BYTES_MAX: usize = 128 << 20;
 
 /// Events for the main loop.
@@ -26,18 +26,18 @@ pub(crate) enum Incoming {
     Node(Input),
     /// An event from the ring.
     Ring(RingEvent),
-    /// A plan, with its number, or the reason why there is none.
+    /// A plan number and the planning result.
     Planned(u32, Result<Computed, Failed>),
     /// A request from a tool.
     Asked(ipc::ClientRequest),
-    /// The answer to a question, with the number of the tool that asked.
+    /// A client id and the result of its query.
     Answered(u64, Answer),
     /// There is a message for this node on a disk.
     DiskMessage,
 }
 
 impl Incoming {
-    /// The size in bytes of the part that others on the network control.
+    /// The size in bytes of the part that network peers control.
     pub(crate) fn len(&self) -> usize {
         match self {
             Incoming::Ring(RingEvent::Node(Input::Delivered(delivered))) => delivered.bytes.len(),
@@ -57,7 +57,7 @@ pub(crate) struct Sender {
 pub(crate) struct Receiver {
     receiver: mpsc::Receiver<Incoming>,
     bytes: Arc<Bytes>,
-    /// What was waiting beside the ring's events when these were dropped.
+    /// The non-ring events that were queued when the ring's events were dropped.
     kept: VecDeque<Incoming>,
 }
 
@@ -80,7 +80,7 @@ impl Sender {
         let _ = self.sender.blocking_send(incoming);
     }
 
-    /// Wakes the loop because of a message on a disk, unless it has enough to do to be awake.
+    /// Wakes the loop for a message on a disk, unless it is already busy.
     pub(crate) fn wake_for_disks(&self) {
         let _ = self.sender.try_send(Incoming::DiskMessage);
     }
@@ -118,8 +118,8 @@ impl Receiver {
         Some(incoming)
     }
 
-    /// Drops what the ring reports, except for an event that it is just sending: its thread does not wait
-    /// for room any more, so the loop can wait for that thread.
+    /// Drops the ring's events, except one that is currently being sent. The ring's thread no longer blocks
+    /// on the queue, so the loop can wait for it without a deadlock.
     pub(crate) fn ignore_ring(&mut self) {
         self.bytes.refuse();
         for _ in 0..WAITING_MAX {
@@ -130,7 +130,7 @@ impl Receiver {
         }
     }
 
-    /// Closes the queue: nobody has to wait for room any more.
+    /// Closes the queue and unblocks all senders.
     pub(crate) fn close(&mut self) {
         self.receiver.close();
         self.bytes.refuse();
@@ -146,14 +146,14 @@ struct Bytes {
 #[derive(Default)]
 struct Waiting {
     bytes: usize,
-    /// The ring's thread waits until there are fewer.
+    /// The ring's thread is blocked waiting for space.
     wants_room: bool,
-    /// The loop wants no more of the ring.
+    /// The loop no longer accepts ring events.
     refused: bool,
 }
 
 impl Bytes {
-    /// Waits for room. Returns false if the loop does not want the event.
+    /// Waits for space. Returns false if the loop no longer accepts the event.
     fn add(&self, bytes: usize) -> bool {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let full = |waiting: &mut Waiting| {
@@ -172,7 +172,7 @@ impl Bytes {
         if bytes > 0 {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.bytes = waiting.bytes.saturating_sub(bytes);
-            // It is a system call even if nobody waits.
+            // Notifying is a system call even without a waiter.
             if std::mem::take(&mut waiting.wants_room) {
                 self.room.notify_all();
             }

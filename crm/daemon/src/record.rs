@@ -1,7 +1,7 @@
-//! The history on disk: one JSON object per line of `history.jsonl`, oldest first. When that file
-//! is full it is renamed to `history.1.jsonl`, and so on, and the oldest file is deleted.
+//! The history on disk: one JSON object per line of `history.jsonl`, oldest first. A full file is rotated to
+//! `history.1.jsonl`, and so on, and the oldest file is deleted.
 //!
-//! Entries are not synced individually: a power failure may lose the last ones.
+//! Entries are not fsynced individually: a power failure may lose the last ones.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -14,7 +14,7 @@ use crm_history::Entry;
 const FILE_MAX: u64 = 8 << 20;
 /// The number of full files that are kept.
 const FULL_FILES: u32 = 8;
-/// The most entries that are read for a tool.
+/// Maximum number of entries returned to a tool.
 const READ_MAX: usize = 1000;
 
 pub(crate) struct Record {
@@ -66,10 +66,10 @@ impl Record {
         let path = self.path(0);
         let mut options = File::options();
         options.read(true).append(true).create(true).mode(0o600);
-        // Does not follow a link that somebody has put there.
+        // Do not follow a planted symlink.
         let mut file = options.custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
         let mut size = file.seek(SeekFrom::End(0))?;
-        // A line that a crash has cut off must not spoil the next entry.
+        // A line truncated by a crash must not corrupt the next entry.
         if size > 0 {
             let mut last = [0];
             file.seek(SeekFrom::End(-1))?;
@@ -83,7 +83,7 @@ impl Record {
     }
 }
 
-/// The newest entries in this folder, the newest last, each as JSON: all of them, or those with this id.
+/// Returns the newest entries in this directory as JSON, oldest first, optionally filtered by id.
 pub(crate) fn newest(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for number in 0..=FULL_FILES {
@@ -92,7 +92,7 @@ pub(crate) fn newest(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<V
             bytes => bytes?,
         };
         let lines = bytes.split(|byte| *byte == b'\n').rev().filter(|line| {
-            // A line that a crash has cut off, or that a later version has written, is left out.
+            // Skip lines that were truncated by a crash or written by a later version.
             let entry = serde_json::from_slice::<Entry>(line);
             entry.is_ok_and(|entry| id.is_none() || entry.id() == id)
         });

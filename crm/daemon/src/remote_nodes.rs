@@ -1,9 +1,8 @@
-//! Connections to remote nodes: the agent `ocf:pacemaker:remote`, which is part of the daemon, and the
-//! calls of agents on the nodes that it is connected to.
+//! Connections to remote nodes: the built-in agent `ocf:pacemaker:remote`, and agent calls on the connected
+//! nodes.
 //!
-//! To start the resource is to connect, to monitor it to ask for a sign of life, and to stop it to
-//! disconnect. What such a connection carries is in [`link`], and what tools on the remote node ask
-//! the cluster in [`tools`].
+//! `start` connects, `monitor` checks liveness, and `stop` disconnects. [`link`] handles the traffic of a
+//! connection, and [`tools`] the requests of tools on the remote node.
 
 mod link;
 mod tools;
@@ -27,29 +26,29 @@ use crate::secrets::Secrets;
 use crate::{agents, environment, tasks};
 use link::{Link, Order};
 
-/// The pause between two attempts to connect.
+/// Delay between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often a remote node may refuse this one before the start fails. Its daemon may just have been
-/// ending when it hung up, but a wrong key does not get better by waiting.
+/// Number of rejections before the start fails. The remote daemon may only have been shutting down, but
+/// retrying does not fix a wrong key.
 const REFUSALS_MAX: u32 = 3;
-/// How long the remote node may take to notice that the connection ends.
+/// Timeout for closing a connection.
 const CLOSE_TIME: Duration = Duration::from_secs(2);
-/// The number of orders that may wait for a connection.
+/// Maximum number of queued commands per connection.
 const ORDERS_MAX: usize = 1024;
 
-/// What the agent says about its parameters: only the policy engine uses `reconnect_interval`.
+/// The agent's metadata. Only the policy engine uses `reconnect_interval`.
 const METADATA: &str = "<resource-agent><parameters><parameter name='server'/>\
     <parameter name='addr'/><parameter name='port'/>\
     <parameter name='reconnect_interval' reloadable='1'/></parameters>\
     <actions><action name='reload-agent'/></actions></resource-agent>";
 
-/// What has become of a connection.
+/// State of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Connected,
-    /// It ended by itself, for this reason. The node has been told.
+    /// The connection broke, for this reason. The local node has been notified.
     Lost(String),
-    /// It was closed.
+    /// The connection was closed on request.
     Closed,
 }
 
@@ -65,7 +64,7 @@ struct Contact {
 pub(crate) struct RemoteNodes {
     sender: queue::Sender,
     access: Access,
-    /// For remote nodes without a port of their own.
+    /// Default port of remote nodes.
     port: u16,
     secrets: Secrets,
     errands: Errands,
@@ -86,8 +85,8 @@ impl RemoteNodes {
         RemoteNodes { sender, access, port, secrets, errands, desk, contacts: Arc::default() }
     }
 
-    /// Carries out an operation of a connection resource. The result is sent to the main loop; a message
-    /// on the returned channel ends the attempt.
+    /// Executes an operation of a connection resource. The result is sent to the main loop; a message on the
+    /// returned channel cancels the attempt.
     pub(crate) fn start(&self, run: RunId, operation: Operation) -> oneshot::Sender<()> {
         let (kill, killed) = oneshot::channel();
         let nodes = self.clone();
@@ -106,8 +105,8 @@ impl RemoteNodes {
         kill
     }
 
-    /// Calls an agent on a remote node. Nothing is sent to the main loop if the connection breaks before
-    /// it has been told the result: it has to assume that the agent was called.
+    /// Calls an agent on a remote node. If the connection breaks before the result arrives, no result is sent
+    /// to the main loop, which must assume that the agent was called.
     pub(crate) fn run(&self, node: &str, run: RunId, operation: Operation) {
         let contact = self.contacts().get(node).cloned();
         let (nodes, node) = (self.clone(), node.to_owned());
@@ -134,7 +133,7 @@ impl RemoteNodes {
         if contact.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
             return Ok(());
         }
-        // The main loop must learn of the loss first: that covers everything it has ordered before.
+        // The main loop must learn of the disconnect first, because that covers all its earlier requests.
         let state = contact.state.wait_for(|state| *state != State::Connected).await;
         let why = match state.as_deref() {
             Ok(State::Lost(reason)) => format!("the connection to {node} is lost: {reason}"),
@@ -159,19 +158,18 @@ impl RemoteNodes {
             "migrate_to" => {
                 let contact = self.contacts().get(node).cloned();
                 if let Some(contact) = contact {
-                    // If it has just broken, the other node connects all the same.
+                    // If the connection has just broken, the other node connects anyway.
                     let _ = contact.orders.send(Order::ExpectTakeover).await;
                 }
                 Outcome::done(code::OK)
             }
-            // Only the policy engine uses what can change, which is reconnect_interval.
+            // The only reloadable parameter, reconnect_interval, is used by the policy engine alone.
             "reload" | "reload-agent" => Outcome::done(code::OK),
             _ => Outcome::done(code::UNIMPLEMENTED),
         }
     }
 
-    /// Connects, trying again until just before the operation's time is over, so that the reason can be
-    /// told.
+    /// Connects, retrying until just before the operation's timeout, so that the reason can be reported.
     async fn connect(&self, operation: &Operation) -> Outcome {
         let limit = Duration::from_millis(operation.timeout_ms);
         let deadline = Instant::now() + limit - (limit / 10).min(PAUSE);
@@ -190,7 +188,8 @@ impl RemoteNodes {
             let connecting = Link::connect(node, server, port, &self.access, stage);
             let failure = match timeout_at(deadline, connecting).await {
                 Ok(Ok(link)) => {
-                    // A connection that only moves finds the node at work.
+                    // The start state does not apply when the connection migrates, because the node is
+                    // already active.
                     let begins = operation.action == "start";
                     if let Some(standby) = link.start_standby.filter(|_| begins) {
                         let state = Input::RemoteStartState { node: node.clone(), standby };
@@ -201,7 +200,7 @@ impl RemoteNodes {
                     return Outcome::done(code::OK);
                 }
                 Ok(Err(failure)) => failure,
-                // The last attempt may have had too little time to find out the same again.
+                // The last attempt may have timed out before reproducing the earlier error.
                 Err(_) => match foreign.take() {
                     Some(earlier) => earlier,
                     None => Failure::Other((*progress.borrow()).to_owned()),
@@ -236,7 +235,7 @@ impl RemoteNodes {
         tasks::spawn(link.serve(received, told, sender, desk));
     }
 
-    /// Asks for a sign of life. A probe only wants to know whether there is a connection.
+    /// Checks liveness. A probe only checks whether a connection exists.
     async fn check(&self, node: &str, is_probe: bool) -> Outcome {
         let contact = self.contacts().get(node).cloned();
         let Some(mut contact) = contact else { return Outcome::done(code::NOT_RUNNING) };
@@ -254,7 +253,7 @@ impl RemoteNodes {
         }
     }
 
-    /// Where the remote node is.
+    /// The remote node's host and port.
     fn address<'a>(&self, operation: &'a Operation) -> Result<(&'a str, u16), String> {
         let param = |wanted: &str| {
             let mut params = operation.params.iter();
@@ -278,12 +277,12 @@ impl RemoteNodes {
 async fn close(contact: Contact) {
     let (closed, wait) = oneshot::channel();
     let closing = async {
-        // Errors mean that it has ended already.
+        // An error means that the connection has already ended.
         if contact.orders.send(Order::Close(closed)).await.is_ok() {
             let _ = wait.await;
         }
     };
-    // The task goes on, and ends without an answer as well.
+    // On timeout, the task continues and exits even without a reply.
     let _ = timeout(CLOSE_TIME, closing).await;
 }
 

@@ -1,8 +1,8 @@
-//! The daemon of a remote node (`systole remote`, `pacemaker-remoted`): runs agents for a cluster that
-//! this host is not a member of.
+//! The daemon of a remote node (`systole remote`, `pacemaker-remoted`): runs agents for a cluster that this
+//! host is not a member of.
 //!
-//! What it does is decided by [`crm_remote::service`]; agents are run as on cluster nodes. Tools find
-//! it at the same socket as the cluster's daemon, and are answered through the connection.
+//! [`crm_remote::service`] makes the decisions; agents run as on cluster nodes. Tools use the same socket
+//! path as for the cluster daemon, and their requests are proxied over the connection.
 
 mod door;
 mod first;
@@ -38,15 +38,15 @@ use door::{Door, FromCluster, Outbox};
 pub use first::leave_first_place;
 use tools::Tools;
 
-/// The longest time between two looks at the clock.
+/// Maximum interval between clock checks.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How long the last messages may take to leave when the daemon ends.
+/// Timeout for flushing connections on exit.
 const FAREWELL: Duration = Duration::from_secs(2);
 /// The exit status after which systemd does not start the daemon again.
 const STAY_DOWN: i32 = 100;
 
-/// Runs the daemon of a remote node until it is to end; returns the exit status of the process. `port`
-/// takes the place of `PCMK_remote_port`.
+/// Runs the daemon of a remote node until shutdown, and returns the process exit status. `port` overrides
+/// `PCMK_remote_port`.
 ///
 /// # Errors
 /// If it cannot start, for instance because this host is a cluster node.
@@ -55,7 +55,7 @@ pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Re
     if let Err(error) = nix::sys::prctl::set_dumpable(false) {
         warn!("other programs of this user may read the daemon's memory: {error}");
     }
-    // Agents are processes of their own, so one thread is enough, and there may be many such daemons.
+    // Agents run as separate processes, so one thread is enough, and a host may run many such daemons.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -76,13 +76,13 @@ struct Daemon {
     kills: BTreeMap<RunId, oneshot::Sender<()>>,
     clock: Clock,
     requests: ipc::Requests,
-    /// `None` once the daemon is about to end.
+    /// The listener; `None` during shutdown.
     door: Option<Door>,
     from_clusters: mpsc::Receiver<FromCluster>,
     outboxes: BTreeMap<Connection, Outbox>,
     sender: queue::Sender,
     receiver: queue::Receiver,
-    /// Whether something has happened lately that does not happen often.
+    /// Whether a rare event has recently paged in code that can be released again.
     is_bloated: bool,
     exit: Option<i32>,
     log: Log,
@@ -160,7 +160,7 @@ impl Daemon {
             self.send_all(messages);
             if let Some(status) = self.exit {
                 info!("the daemon ends");
-                // The connections end with their outboxes.
+                // Dropping an outbox closes its connection.
                 self.outboxes.clear();
                 let _ = tokio::time::timeout(FAREWELL, self.all_closed()).await;
                 return Ok(status);
@@ -186,7 +186,7 @@ impl Daemon {
     }
 
     async fn all_closed(&mut self) {
-        // Each connection has a sender until it has ended; the door's ends with it.
+        // Each connection and the listener hold a sender, so the channel closes once all have ended.
         self.door = None;
         while self.from_clusters.recv().await.is_some() {}
     }
@@ -235,7 +235,7 @@ impl Daemon {
         }
     }
 
-    /// Takes a tool's request.
+    /// Handles a tool's request.
     fn asked(&mut self, asked: ClientRequest) {
         if matches!(asked.request, crm_api::Request::Shutdown) && ipc::is_trusted(&asked.who.user) {
             tools::reply(&asked.answer, crm_api::Response::Done);
@@ -264,7 +264,7 @@ impl Daemon {
                     }
                 }
                 Effect::Kill { run } => {
-                    // It may have ended just now.
+                    // The run may have just ended.
                     let _ = self.kills.remove(&run).map(|kill| kill.send(()));
                 }
                 Effect::Log(text) => info!("{text}"),
@@ -284,7 +284,7 @@ impl Daemon {
         tasks::spawn(async move {
             let outcome = match kept {
                 Ok(()) => agents.run(operation, killed).await,
-                // A later daemon could not stop the resource.
+                // Without the record, a later daemon could not stop the resource.
                 Err(error) => Outcome::broken(
                     Status::Error,
                     code::ERROR,
@@ -299,7 +299,7 @@ impl Daemon {
         });
     }
 
-    /// Sends what tools say to the cluster node that serves them.
+    /// Forwards the tools' messages to the connection host.
     fn send_all(&mut self, messages: Vec<Proxied>) {
         let Some(server) = self.service.server() else { return };
         for message in messages {
@@ -318,7 +318,7 @@ impl Daemon {
     }
 }
 
-/// Sessions of all remote nodes of a cluster have different names.
+/// A prefix that makes session names unique across a cluster's remote nodes.
 fn session_prefix() -> anyhow::Result<String> {
     let file = Path::new("/proc/sys/kernel/random/uuid");
     let text = std::fs::read_to_string(file).context("cannot get a random number")?;

@@ -1,5 +1,5 @@
-//! The daemon's interface to the ring: takes the configuration, provides views and messages, and
-//! queues what the ring has no room for.
+//! The daemon's interface to the ring: applies the configuration, delivers views and messages, and queues
+//! outgoing messages while the ring is full.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,33 +22,33 @@ use tracing::{error, info, warn};
 
 use crate::Options;
 
-/// The folder, within that of the daemon, with the ring's persistent state.
+/// The subdirectory of the state directory that holds the ring's persistent state.
 const STATE: &str = "ring";
 
-/// How long a daemon may take to be restarted on Corosync before its host is fenced.
+/// On Corosync, the grace period for a daemon to restart before its host is fenced.
 const RESTART_TIME: Duration = Duration::from_secs(2);
 
-/// Why a node on Corosync has no daemon if it only votes.
+/// Error for a vote-only node on Corosync, which needs no daemon.
 const ALONE: &str = "this node only votes (votes_only), and Corosync does that without Systole";
 
 /// The maximum size of messages that wait for the ring, in bytes: the node's own messages, and two
 /// of maximum size.
 const WAITING_MAX: usize = 256 << 20;
-/// While more than this is waiting, tools have to wait as well.
+/// Backpressure threshold: above this backlog, tools must wait.
 const BUSY_BYTES: usize = 8 << 20;
 
-/// What the configuration says, before anything has been started.
+/// The configuration, loaded before anything is started.
 pub(crate) struct Prepared {
     pub(crate) local: NodeId,
     pub(crate) nodes: BTreeMap<NodeId, String>,
-    /// The nodes for which the file has only addresses, with these.
+    /// Nodes that have only addresses in the file, each with its address.
     pub(crate) unnamed: BTreeMap<NodeId, String>,
     pub(crate) votes: BTreeMap<NodeId, u32>,
     pub(crate) expected_votes: u32,
     pub(crate) votes_only: BTreeSet<NodeId>,
     pub(crate) cluster: String,
     pub(crate) encrypted: bool,
-    /// How long a missing node may take to return before it is fenced.
+    /// Grace period for a missing node before it is fenced.
     pub(crate) patience: Duration,
     /// The incarnation of this start.
     pub(crate) incarnation: Incarnation,
@@ -61,20 +61,20 @@ pub(crate) struct Prepared {
 pub(crate) enum RingEvent {
     /// An input of the node.
     Node(Input),
-    /// The ring has room for messages again.
+    /// The ring accepts messages again.
     Ready,
-    /// The ring is looking for members, for this reason.
+    /// The ring has entered the gather phase, for this reason.
     Gathering(String),
     /// `logging` of the new `corosync.conf`.
     Logging(Box<Logging>),
 }
 
-/// What the ring's thread does, without the detour of the events that wait for the main loop.
+/// State of the ring's thread, shared directly so that it does not lag behind the main loop's queue.
 #[derive(Default)]
 struct Progress {
-    /// It is looking for members.
+    /// The ring is in the gather phase.
     gathers: AtomicBool,
-    /// How many views it has reported.
+    /// Number of views reported.
     views: AtomicU64,
 }
 
@@ -82,11 +82,11 @@ struct Progress {
 pub(crate) struct Ring {
     progress: Arc<Progress>,
     transport: Box<dyn transport::Membership>,
-    /// Messages that the ring had no room for yet, in order.
+    /// Messages that the ring has not accepted yet, in order.
     waiting: VecDeque<(Vec<u8>, Guarantee)>,
     waiting_bytes: usize,
     is_corked: bool,
-    /// A message was refused. None may follow it, even if it is smaller.
+    /// A message was rejected. All later ones must be too, even if they are smaller.
     has_overflowed: bool,
 }
 
@@ -100,7 +100,7 @@ impl Ring {
         let mut config = membership_conf::parse_named(&path, &text)?;
         if options.on_corosync {
             wait_for_restart(&mut config);
-            // Corosync feeds this one itself.
+            // Corosync feeds this watchdog itself.
             config.watchdog = Watchdog::default();
         }
         let local = transport::find_local(&config, options.node.as_deref())?;
@@ -133,12 +133,11 @@ impl Ring {
         })
     }
 
-    /// Sends a message to all members. If the ring has no room for it, it is sent as soon as
-    /// possible.
+    /// Sends a message to all members, queueing it if the ring is full.
     ///
     /// # Errors
-    /// If so much waits already that the ring cannot have moved for long. The message is lost then,
-    /// and with it guarantees that the node relies on, so the node must end.
+    /// If the backlog overflows, which means that the ring has long been stalled. The message is lost, which
+    /// breaks the node's guarantees, so the node must stop.
     pub(crate) fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
         self.has_overflowed |= self.waiting_bytes + bytes.len() > WAITING_MAX;
         if self.has_overflowed {
@@ -149,15 +148,15 @@ impl Ring {
         }
         self.waiting_bytes += bytes.len();
         self.waiting.push_back((bytes, guarantee));
-        // Otherwise tools would be refused although the ring has room.
+        // Flush a large corked backlog, or tools would be rejected although the ring has room.
         if !self.is_corked || self.is_busy() {
             self.flush();
         }
         Ok(())
     }
 
-    /// Collects messages until [`Ring::flush`]. Then they share a rotation of the token, and a write to the disk
-    /// of each member.
+    /// Batches messages until [`Ring::flush`], so that they share one token rotation and one disk write per
+    /// member.
     pub(crate) fn cork(&mut self) {
         self.is_corked = true;
     }
@@ -167,7 +166,7 @@ impl Ring {
         self.waiting_bytes > BUSY_BYTES
     }
 
-    /// The number of messages that the ring has no room for yet.
+    /// Number of messages that the ring has not accepted yet.
     pub(crate) fn backlog(&self) -> usize {
         self.waiting.len()
     }
@@ -201,8 +200,8 @@ impl Ring {
         self.transport.leave();
     }
 
-    /// Whether the last of this many views may no longer be right: the ring is looking for its
-    /// members, has reported further views, or cannot notice anything as its thread does not work.
+    /// Whether the last of `views` views may be stale: the ring is in the gather phase, has reported further
+    /// views, or its thread is stalled.
     pub(crate) fn is_ahead_of(&self, views: u64) -> bool {
         self.progress.gathers.load(Ordering::Acquire)
             || self.progress.views.load(Ordering::Acquire) != views
@@ -213,8 +212,8 @@ impl Ring {
         self.transport.synced(view);
     }
 
-    /// Answers a request for the state of the ring and of the votes. These are the `names` of the
-    /// nodes: `corosync.conf` may only have addresses.
+    /// Answers a request for the ring and vote state. `names` supplies the node names, because
+    /// `corosync.conf` may have only addresses.
     pub(crate) fn membership(
         &self,
         names: BTreeMap<NodeId, String>,
@@ -222,14 +221,14 @@ impl Ring {
     ) {
         // Only a stopped ring refuses this; the tool then sees that the connection is closed.
         let _ = self.transport.status_with(Box::new(move |mut status| {
-            // The resource manager does not know the nodes that only vote.
+            // The resource manager does not know the vote-only nodes.
             status.names.extend(names);
-            // The tool may have hung up.
+            // The client may have disconnected.
             let _ = answer.try_send(Response::Membership(Box::new(membership(&status))));
         }));
     }
 
-    /// Answers a request for the keys that start with `prefix`, with `more` among them.
+    /// Answers a request for the keys that start with `prefix`, including those in `more`.
     pub(crate) fn cmap(
         &self,
         prefix: String,
@@ -250,7 +249,7 @@ impl Ring {
     pub(crate) fn reload(&self, request: transport::Reload, answer: mpsc::Sender<Response>) {
         let to = answer.clone();
         let done = move |result: Result<Vec<_>, String>| {
-            // The tool may have hung up.
+            // The client may have disconnected.
             let _ = to.try_send(match result {
                 Ok(changes) => {
                     Response::Reloaded(changes.iter().map(ToString::to_string).collect())
@@ -285,7 +284,7 @@ fn done(result: Result<(), SubmitError>) -> Response {
 }
 
 impl Prepared {
-    /// After what time the token counts as lost.
+    /// The token timeout.
     pub(crate) fn token(&self) -> Duration {
         self.config.totem.token
     }
@@ -350,8 +349,8 @@ impl Prepared {
             }
             Event::Device(config) => device.configure(&config),
             Event::Ring { ring, members } => {
-                // The view may wait for the quorum device. Until that has decided, the last
-                // verdict holds: others get its vote only after this node has given it up.
+                // The view may wait for the quorum device. Until it decides, its last decision holds: other
+                // partitions get its vote only after this node has released it.
                 noted.gathers.store(false, Ordering::Release);
                 device.ring(ring, members);
             }
@@ -393,12 +392,12 @@ impl Prepared {
             Event::Outage { node, link, failed } => {
                 sink(RingEvent::Node(Input::LinkOutage { node, link, failed }));
             }
-            // Only for people: whoever can forge this could have a node fenced that is paused.
+            // Only logged: acting on this forgeable message could get a paused node fenced.
             Event::Ended(node) => {
                 info!("the host of node {node} says that its daemon has ended")
             }
             Event::Failed(reason) => sink(RingEvent::Node(Input::Fail { reason })),
-            // What is for programs has been taken.
+            // Events for library clients have already been handled.
             Event::Members { .. } | Event::Group(_) | Event::GroupsReady | Event::Stopped => {}
         };
         let transport: Box<dyn transport::Membership> = if on_corosync {
@@ -417,7 +416,7 @@ impl Prepared {
             options.silence_limit = silence_limit;
             options.versions = self.options.versions;
             let transport = Transport::start(options, clients.before(report))?;
-            // Nobody else sets it.
+            // This is the only writer.
             let _ = running.set(transport.clone());
             clients.connect(transport.clone());
             Box::new(transport)
@@ -459,8 +458,8 @@ impl Prepared {
     }
 }
 
-/// Corosync has waited for a missing host before it reports that, but reports a daemon that has crashed at
-/// once. That one gets the time to be restarted.
+/// Corosync reports a missing host only after a timeout, but a crashed daemon immediately. Gives that daemon
+/// a grace period to restart.
 fn wait_for_restart(config: &mut Config) {
     config.totem.patience = RESTART_TIME;
 }

@@ -1,8 +1,8 @@
-//! Notices that an earlier daemon on this host has crashed, for `PCMK_fail_fast`.
+//! Detects that an earlier daemon on this host has crashed, for `PCMK_fail_fast`.
 //!
-//! A daemon that is killed or panics cannot restart its host any more. So there is a file in the run
-//! folder for as long as it runs, and the next daemon, which systemd starts at once, finds it. The
-//! folder does not outlive the host, so the host is restarted only once.
+//! A daemon that is killed or panics cannot reboot its host. It therefore keeps a flag file in the runtime
+//! directory, which the next daemon finds when systemd restarts it. The directory does not survive a reboot,
+//! so the host reboots only once.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tracing::error;
 use crate::log::Log;
 use crate::{host, orphans, watchdog};
 
-/// The file; it is removed when the daemon ends in an orderly way.
+/// The flag file; removed on a graceful exit.
 pub(crate) struct Running {
     file: PathBuf,
     /// Whether an earlier daemon has crashed since the host was started.
@@ -22,11 +22,11 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Restarts the host if an earlier daemon has crashed and that is wanted. Otherwise kills what
-    /// is left of that daemon's running actions.
+    /// Reboots the host if an earlier daemon crashed and fail-fast is enabled. Otherwise kills the leftover
+    /// processes of that daemon's actions.
     ///
     /// # Errors
-    /// If the run directory cannot be written.
+    /// If the runtime directory cannot be written.
     pub(crate) fn begin(
         folder: &Path,
         environment: &Environment,

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_node::{SecretFiles, fill_in_secrets};
 
-/// The folder of all secrets.
+/// The directory of all secrets.
 #[derive(Clone)]
 pub(crate) struct Secrets {
     state_dir: Arc<Path>,
@@ -22,7 +22,7 @@ impl Secrets {
         Secrets { state_dir: state_dir.into(), folder: state_dir.join("lrm/secrets").into() }
     }
 
-    /// Runs [`fill_in_secrets`] on a thread that may wait for the disk.
+    /// Runs [`fill_in_secrets`] on a blocking thread.
     pub(crate) async fn filled_in(
         &self,
         resource: String,
@@ -76,7 +76,7 @@ impl SecretFiles for Secrets {
         if change.value.is_none()
             && let Some(folder) = path.parent()
         {
-            // The folder is deleted with its last secret; before that, this fails.
+            // Remove the directory along with its last secret; this fails while it is not empty.
             let _ = fs::remove_dir(folder);
         }
         Ok(())
@@ -98,7 +98,7 @@ fn write(path: &Path, sign_path: &Path, secret: &Secret, at_ms: u64) -> io::Resu
     }
 }
 
-/// Writes the new contents to a temporary file, whose name cannot be that of a secret.
+/// Writes the new contents to a temporary file whose name cannot collide with a secret.
 fn write_beside(path: &Path, text: &str) -> io::Result<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let new = path.with_file_name(format!(".{name}.new"));

@@ -1,9 +1,8 @@
-//! Records what resources were started with, for later daemons on this host.
+//! Records the start parameters of resources, for later daemons on this host.
 //!
-//! There is one file for each resource in the runtime folder, readable only by root, because
-//! parameters may contain passwords. A power failure ends the resources together with their
-//! records, so nothing is synced. Each record names the boot of the host that it belongs to, in
-//! case the folder survives a reboot.
+//! The runtime directory has one file per resource, readable only by root because parameters may contain
+//! passwords. A power failure stops the resources too, so nothing is fsynced. Each record identifies its
+//! boot, in case the directory survives a reboot.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -18,22 +17,21 @@ use tracing::error;
 
 /// The maximum length of a file name.
 const NAME_MAX: usize = 255;
-/// The name of a record while it is being written. It cannot be that of a resource: `%` begins an
-/// escape.
+/// Temporary name of a record being written. It cannot collide with a resource, because `%` begins an escape.
 const UNFINISHED: &str = "%new";
 
 #[derive(Serialize, Deserialize)]
 struct Record {
     /// Identifies the boot of the host.
     host: String,
-    /// The daemon that has started it; `None` on remote nodes.
+    /// The daemon that started the resource; `None` on remote nodes.
     #[serde(rename = "life")]
     incarnation: Option<Incarnation>,
     resource: String,
     with: StartedWith,
 }
 
-/// The folder with the records.
+/// The directory with the records.
 pub(crate) struct StartedFiles {
     folder: PathBuf,
     host: String,
@@ -42,11 +40,11 @@ pub(crate) struct StartedFiles {
 }
 
 impl StartedFiles {
-    /// Opens the records in this folder, which is created if necessary, for a daemon with this
+    /// Opens the records in this directory, which is created if necessary, for a daemon with this
     /// incarnation. Also returns the resources that were recorded since the host booted.
     ///
     /// # Errors
-    /// If the folder cannot be used: without it nothing could be started.
+    /// If the directory is unusable, in which case no resource could be started.
     pub(crate) fn open(
         folder: PathBuf,
         incarnation: Option<Incarnation>,
@@ -58,8 +56,8 @@ impl StartedFiles {
             let path = entry?.path();
             match files.read(&path) {
                 Ok(Some(Record { incarnation, resource, with, .. })) => {
-                    // What may arrive by a migration does not run here yet, and the connection to a
-                    // remote node has ended with its daemon.
+                    // An inbound migration is not running here yet, and a remote connection ended with its
+                    // daemon.
                     let runs = !with.inbound && !with.agent.is_remote_connection();
                     let incarnation = incarnation.filter(|_| runs);
                     left_by = left_by.into_iter().chain(incarnation).min();
@@ -83,7 +81,7 @@ impl StartedFiles {
         self.left_by
     }
 
-    /// The folder with the records.
+    /// The directory with the records.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -97,10 +95,10 @@ impl StartedFiles {
         Ok((record.host == self.host).then_some(record))
     }
 
-    /// Records what a resource was started with, or deletes the record.
+    /// Stores or deletes a resource's start parameters.
     ///
     /// # Errors
-    /// If it cannot be written or removed.
+    /// If the record cannot be written or removed.
     pub(crate) fn keep(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
         let path = self.folder.join(file_name(resource)?);
         let Some(with) = with else {

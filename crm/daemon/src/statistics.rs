@@ -1,19 +1,19 @@
-//! What monitoring wants to know of this daemon, as further keys of Corosync's map of statistics:
-//! `corosync-cmapctl -m stats` shows them, and the web server makes metrics of them.
+//! The daemon's statistics, as additional keys of Corosync's statistics map. `corosync-cmapctl -m stats`
+//! shows them, and the web server exports them as metrics.
 
 use std::time::Duration;
 
 use fence_agents_sbd::Timeouts;
 use membership_conf::{CmapEntry, CmapValue};
 
-/// The limits by which durations are counted, in milliseconds.
+/// Histogram bucket bounds in milliseconds.
 const WITHIN_MS: [u64; 9] = [1, 5, 10, 50, 100, 500, 1000, 5000, 30_000];
 
 fn entry(name: &str, value: CmapValue) -> CmapEntry {
     CmapEntry { key: format!("stats.systole.{name}"), value }
 }
 
-/// The disks by which other nodes fence this one: their names, and whether each is being read in time.
+/// Statistics of the SBD disks: their names, and whether each is being read in time.
 pub(crate) fn disks<'a>(
     all: impl Iterator<Item = (&'a str, bool)>,
     timeouts: &Timeouts,
@@ -24,7 +24,7 @@ pub(crate) fn disks<'a>(
         let status = if is_read { "healthy" } else { "unhealthy" };
         add("device", CmapValue::Text(device.to_owned()));
         add("status", CmapValue::Text(status.to_owned()));
-        // Only a disk with the same times as the others is read.
+        // A disk is read only if its timeouts match those of the others.
         if is_read {
             add("watchdog_timeout", CmapValue::U32(timeouts.watchdog_s));
             add("msgwait_timeout", CmapValue::U32(timeouts.msgwait_s));
@@ -39,12 +39,12 @@ pub(crate) fn queues(all: &[(&str, usize)]) -> Vec<CmapEntry> {
     all.iter().map(|(name, length)| entry(&format!("queue.{name}"), value(*length))).collect()
 }
 
-/// How long the plans of this node have taken since its start.
+/// Histogram of this node's planning times since startup.
 #[derive(Debug, Default)]
 pub(crate) struct Durations {
     count: u64,
     total: Duration,
-    /// How many took no longer than each of [`WITHIN_MS`].
+    /// Cumulative count for each bound in [`WITHIN_MS`].
     within: [u64; WITHIN_MS.len()],
 }
 

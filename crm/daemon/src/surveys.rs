@@ -1,6 +1,7 @@
-//! Answers `systole database create`, which asks each node whether it could run a database before it changes anything.
+//! Preflight checks for `systole database create`, which asks each node whether it could run a database
+//! before changing anything.
 //!
-//! Question and answer are private attributes of the node, and the built-in agent finds the facts.
+//! Request and reply are private node attributes, and the built-in agent collects the facts.
 
 use std::time::Duration;
 
@@ -19,13 +20,13 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub(crate) struct Surveys {
-    /// The question that was last taken.
+    /// The last request that was handled.
     question: Option<String>,
     running: Option<JoinHandle<()>>,
 }
 
 impl Surveys {
-    /// To be called in each round of the main loop. One survey runs at a time.
+    /// Call in each main loop iteration. One survey runs at a time.
     pub(crate) fn update(&mut self, node: &Node, agents: &Agents, sender: &Sender) {
         let question = node.attributes().get(node.name(), names::SURVEY);
         let is_running = self.running.as_ref().is_some_and(|task| !task.is_finished());

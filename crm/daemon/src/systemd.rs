@@ -1,13 +1,12 @@
 //! systemd units as resources, through D-Bus.
 //!
-//! While a unit is managed by the cluster, systemd must neither restart it by itself nor stop it
-//! before the cluster daemon when the host shuts down. A drop-in in `/run` ensures that from the
-//! start of the resource to its stop. The death of a unit is noticed immediately, by its change of
-//! state.
+//! While the cluster manages a unit, systemd must neither restart it nor stop it before the cluster daemon
+//! during a host shutdown. A drop-in in `/run` ensures that from the start of the resource to its stop. A
+//! unit's exit is detected immediately from its state change.
 //!
-//! While systemd stops the daemon, that ordering makes the unit's jobs wait for the daemon, which in
-//! turn waits for them. So the drop-in is removed before the unit is stopped, as Pacemaker does. A job
-//! that waits for the daemon all the same is run regardless of its ordering.
+//! While systemd stops the daemon, that ordering would deadlock: the unit's jobs wait for the daemon, which
+//! waits for them. The drop-in is therefore removed before the unit is stopped, as in Pacemaker. A job that
+//! still waits for the daemon is run regardless of its ordering.
 //!
 //! Source: `org.freedesktop.systemd1(5)`, `systemd.unit(5)`, `sd_booted(3)`.
 
@@ -25,17 +24,17 @@ use tracing::{info, warn};
 use zbus::export::futures_core::Stream;
 use zbus::{Connection, OwnedObjectPath, proxy};
 
-/// This folder exists if and only if process 1 is systemd.
+/// This directory exists if and only if PID 1 is systemd.
 const BOOTED: &str = "/run/systemd/system";
 /// The drop-in of a managed unit.
 const DROP_IN: &str = "50-systole.conf";
-/// The one that Pacemaker has left, if it started the unit.
+/// The drop-in left by Pacemaker, if it started the unit.
 const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
 /// The units of the daemon. Pacemaker's names are aliases of these.
 const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
-/// The pause between two checks whether a job waits for the daemon.
+/// Interval for checking whether a job is deadlocked with the daemon.
 const DEADLOCK_CHECK: Duration = Duration::from_secs(1);
-/// The pause between two queries of a unit whose state is about to change.
+/// Polling interval for a unit in a transitional state.
 const LOOK: Duration = Duration::from_millis(200);
 /// A service that fails within this time after its start job has failed to start.
 const SETTLE: Duration = Duration::from_millis(100);
@@ -91,8 +90,8 @@ trait Service {
     fn result(&self) -> zbus::Result<String>;
 }
 
-/// Carries out `operation` on a unit. If it is killed, it only stops waiting: the processes of the
-/// unit belong to systemd, whose own timeouts apply.
+/// Executes `operation` on a unit. A kill only cancels the wait: the unit's processes belong to systemd,
+/// whose own timeouts apply.
 pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> Outcome {
     let (action, unit) = (operation.action.as_str(), unit_name(&operation.agent.name));
     if unit.contains('/') {
@@ -121,7 +120,7 @@ fn not_installed(action: &str, reason: String) -> Outcome {
     }
 }
 
-/// Where to find the reason.
+/// A pointer to the unit's journal for error messages.
 fn journal(unit: &str) -> String {
     format!("see 'journalctl -u {unit}' on this node")
 }
@@ -184,7 +183,7 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
         }
         "monitor" => {
             let code = monitor(&manager, &state).await?;
-            // The daemon that queued the start has died before it ended.
+            // The daemon that queued the start died before the start completed.
             let is_interrupted = std::fs::read_to_string(drop_in(unit))
                 .is_ok_and(|text| text == settings(unit, Phase::Starting));
             if code == code::OK
@@ -199,8 +198,9 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
     }
 }
 
-/// Why a service has failed just after its start job, if it has. The job of a `Type=simple` service is
-/// done once the process is forked. Left to the monitor, it would be restarted on the same node.
+/// Returns the reason if a service failed just after its start job. The job of a `Type=simple` service
+/// completes once the process is forked. If only the monitor caught this, the service would be restarted on
+/// the same node.
 async fn early_failure(bus: &Connection, path: &OwnedObjectPath) -> Option<String> {
     tokio::time::sleep(SETTLE).await;
     // Other types of units do not have this property.
@@ -208,7 +208,7 @@ async fn early_failure(bus: &Connection, path: &OwnedObjectPath) -> Option<Strin
     service.result().await.ok().filter(|result| result != "success")
 }
 
-/// A failed unit does not run either; the cluster knows whether it should.
+/// A failed unit also counts as not running; the cluster decides whether that is a failure.
 fn is_down(state: &str) -> bool {
     !is_up(state) && !matches!(state, "activating" | "deactivating")
 }
@@ -338,7 +338,7 @@ fn write_drop_in(unit: &str, text: &str) -> io::Result<()> {
         .map_err(|error| io::Error::other(format!("cannot write {}: {error}", path.display())))
 }
 
-/// Puts a unit that has started under the cluster's control.
+/// Puts a started unit under the cluster's control.
 async fn take_over(manager: &ManagerProxy<'_>, unit: &str) -> zbus::Result<io::Result<()>> {
     let written = write_drop_in(unit, &settings(unit, Phase::Started));
     if written.is_ok() {
@@ -374,10 +374,10 @@ fn is_cluster_drop_in(path: &Path) -> bool {
     path.starts_with(BOOTED) && [DROP_IN, PACEMAKER_DROP_IN].iter().any(|name| path.ends_with(name))
 }
 
-/// Returns when the unit is no longer active.
+/// Waits until the unit is no longer active.
 ///
 /// # Errors
-/// If systemd or the bus ends: monitors have to do then.
+/// If systemd or the bus goes away. Detection then falls back to the recurring monitors.
 pub(crate) async fn wait_until_dead(agent: &str) -> zbus::Result<()> {
     let bus = Connection::system().await?;
     let manager = ManagerProxy::new(&bus).await?;

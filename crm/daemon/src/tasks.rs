@@ -1,11 +1,11 @@
-//! Tasks that nobody expects an answer from.
+//! Fire-and-forget tasks.
 
 use std::pin::Pin;
 
 use tokio::task::JoinHandle;
 
-/// Does what [`tokio::spawn`] does, of which a hundred functions are compiled for each type of future. Here, all
-/// have the same type.
+/// Like [`tokio::spawn`], but with the future's type erased. That avoids compiling about a hundred functions
+/// for each future type.
 pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let work: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(work);
     tokio::spawn(work)

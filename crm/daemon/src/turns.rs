@@ -1,35 +1,33 @@
-//! Decides whose question is answered next.
+//! Per-user fair queue for queries.
 //!
-//! Answering questions takes time, so it happens on a limited number of separate threads. Root and
-//! the cluster's own user have threads of their own. On the others, users take turns: somebody who
-//! asks a lot only delays himself.
+//! Queries can be slow, so they run on a bounded number of separate threads. Root and the cluster user have
+//! dedicated threads. All other users are served round-robin, so a user with many queries delays no other
+//! user.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::ipc::is_trusted;
 
-/// The number of threads for questions of root and the cluster's own user, and the same number for
-/// all others.
+/// Number of query threads for root and the cluster user. All other users share the same number.
 const RUNNING_MAX: usize = 2;
-/// The number of requests of one other user that may be between the beginning of their turn and the
-/// reply. (Changes are sent to the other members in between, so this also limits the load that a
-/// user causes there.)
+/// Maximum number of in-flight requests per unprivileged user, from dequeue to reply. Changes are broadcast
+/// in that time, so this also limits the user's load on other members.
 const UNDER_WAY_MAX: usize = 4;
-/// The number of requests of one other user that may wait for their turn.
+/// Maximum number of queued requests per unprivileged user.
 const WAITING_MAX: usize = 16;
 
-/// The waiting questions and those being answered, by the daemon's numbers for the tools.
+/// The queued and running queries, by client id.
 pub(crate) struct Turns<Q> {
     trusted: Lane<Q>,
     others: Lane<Q>,
 }
 
 struct Lane<Q> {
-    /// Users in the order of their turns, each with at least one question.
+    /// Users in round-robin order, each with at least one query.
     waiting: VecDeque<(String, VecDeque<(u64, Q)>)>,
-    /// Questions that occupy a thread.
+    /// Queries that occupy a thread.
     running: BTreeSet<u64>,
-    /// Questions without a reply yet, each with its user.
+    /// In-flight queries, each with its user.
     under_way: BTreeMap<u64, String>,
 }
 
@@ -47,10 +45,10 @@ impl<Q> Default for Lane<Q> {
 }
 
 impl<Q> Turns<Q> {
-    /// Adds a question.
+    /// Queues a query.
     ///
     /// # Errors
-    /// If too many of the user's wait already, in words.
+    /// If the user's queue is full.
     pub(crate) fn add(&mut self, user: &str, id: u64, question: Q) -> Result<(), String> {
         let trusted = is_trusted(user);
         let lane = if trusted { &mut self.trusted } else { &mut self.others };
@@ -67,18 +65,18 @@ impl<Q> Turns<Q> {
         Ok(())
     }
 
-    /// The next question to answer, if there is one and a thread for it.
+    /// Dequeues the next query, if there is one and a thread is free.
     pub(crate) fn next(&mut self) -> Option<(u64, Q)> {
         self.trusted.next(usize::MAX).or_else(|| self.others.next(UNDER_WAY_MAX))
     }
 
-    /// The thread of a question is free again.
+    /// Releases the thread of a query.
     pub(crate) fn answered(&mut self, id: u64) {
         self.trusted.running.remove(&id);
         self.others.running.remove(&id);
     }
 
-    /// The reply has been sent to the tool.
+    /// Records that the reply has been sent.
     pub(crate) fn replied(&mut self, id: u64) {
         self.trusted.under_way.remove(&id);
         self.others.under_way.remove(&id);
@@ -109,7 +107,7 @@ impl<Q> Lane<Q> {
 mod tests {
     use super::*;
 
-    /// The users in the order in which their questions are answered, one after the other.
+    /// Returns the users in the order in which their queries are served.
     fn order(turns: &mut Turns<&'static str>) -> Vec<&'static str> {
         let next = || {
             let (id, user) = turns.next()?;

@@ -1,5 +1,5 @@
-//! Connects the watcher of `ocf:systole:vip` to the cluster: it gets the configured addresses, and its
-//! findings become attributes of this node.
+//! Connects the `ocf:systole:vip` watcher to the cluster: passes it the configured addresses, and publishes
+//! its findings as node attributes.
 
 use std::sync::Arc;
 use std::thread;
@@ -19,9 +19,9 @@ use crate::panics;
 use crate::queue::{Incoming, Sender};
 
 const AGENT: &str = "vip";
-/// Begins the name of the private attribute with the TCP connections of a resource.
+/// Name prefix of the private attribute with a resource's TCP connections.
 const CONNECTIONS: &str = "#connections-";
-/// The shortest time between two readings of the configuration, which take long if it is large.
+/// Minimum interval between reads of the configuration, which are slow if it is large.
 const READ_EVERY: Duration = Duration::from_millis(250);
 
 pub(crate) struct Vips {
@@ -32,7 +32,7 @@ pub(crate) struct Vips {
 }
 
 impl Vips {
-    /// `started` is what an earlier daemon has left running.
+    /// `started` holds the resources that an earlier daemon left running.
     pub(crate) fn start<'a>(
         sender: Sender,
         started: impl Iterator<Item = &'a StartedWith>,
@@ -55,7 +55,7 @@ impl Vips {
         self.watcher.iter().for_each(Watcher::members_changed);
     }
 
-    /// To be called in each round of the main loop. Returns the time until it has to be called again.
+    /// Call in each main loop iteration. Returns the time until the next required call.
     pub(crate) fn update(&mut self, node: &mut Node) -> Option<Duration> {
         let watcher = self.watcher.as_ref()?;
         watcher.learn_connections(|id| {
@@ -78,7 +78,7 @@ impl Vips {
         let (watcher, cib, name) = (watcher.clone(), node.snapshot(), node.name().to_owned());
         let now = Time::from_epoch(i64::try_from(wall_ms() / 1000).unwrap_or(i64::MAX));
         self.reading = Some(tokio::task::spawn_blocking(move || {
-            // A panic is in the log, and leaves the watcher as it is.
+            // A panic is logged and leaves the watcher unchanged.
             if let Ok(resources) = panics::contain(|| configured(&cib, &name, now)) {
                 watcher.configure(resources);
             }
@@ -113,7 +113,7 @@ fn observed(findings: Findings) -> Input {
     ])
 }
 
-/// Much faster than reading the configuration. Templates count too.
+/// A cheap pre-check that avoids reading the configuration. Includes templates.
 fn may_have_vips(cib: &Doc) -> bool {
     let resources = cib_model::section(cib.root(), "resources");
     resources.is_some_and(|all| all.descendants().any(|n| n.attr("type") == Some(AGENT)))

@@ -11,18 +11,19 @@ use crate::disks::{LOOK, Order, configured};
 use crate::watchdog::Watchdog;
 use crate::{Options, environment, lock};
 
-/// Watches the disks of a host without a cluster, as `sbd watch` does. Without `paths`, they are those
-/// of `SBD_DEVICE`; without `node`, it is the host's name.
+/// Watches the disks of a host without a cluster, as `sbd watch` does. `paths` defaults to `SBD_DEVICE`, and
+/// `node` to the host name.
 ///
 /// # Errors
-/// If they cannot protect the host.
+/// If the disks cannot protect the host.
 pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()> {
     let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
     let node = node.map_or_else(host, Ok).context("cannot read the host's name")?;
     let folder = Options::default().run_dir;
-    // The cluster's daemon watches the disks as well, and each would remove messages to the other.
+    // The cluster daemon also watches the disks, and each would consume the other's messages.
     let _lock = lock::share(&folder)?;
-    // This file does not outlive the host. What came since it was watched has not had its effect.
+    // This file does not survive a reboot. If it exists, messages that arrived since the last watch have not
+    // been acted on.
     let watched = folder.join("sbd-watched");
     let continues = watched.exists();
     fs::write(&watched, "").with_context(|| format!("cannot write {}", watched.display()))?;

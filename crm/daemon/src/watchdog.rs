@@ -1,8 +1,8 @@
-//! The hardware watchdog of this host, which restarts it unless it is fed.
+//! The hardware watchdog, which resets this host unless it is fed.
 //!
-//! The interface is that of Linux ("The Linux Watchdog driver API" in the kernel's documentation):
-//! any write feeds the device, and a `V` before it is closed disarms it. So it stays armed if the
-//! daemon is killed or crashes. The variables are those of SBD.
+//! Uses the Linux interface ("The Linux Watchdog driver API" in the kernel documentation): any write feeds
+//! the device, and writing `V` before closing disarms it. It therefore stays armed if the daemon is killed or
+//! crashes. It is configured with SBD's variables.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -20,27 +20,26 @@ use tracing::{error, info, warn};
 
 use crate::host::{self, TimeoutAction};
 
-/// The timeout if none is configured.
+/// The default timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest timeout: the daemon feeds the device about once a second.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);
-/// How long it may take, in addition to the timeout of the token, until a node that is cut off no
-/// longer feeds its watchdog.
+/// Maximum time beyond the token timeout until an isolated node stops feeding its watchdog.
 pub(crate) const SILENCE_NOTICED: Duration = Duration::from_secs(2);
-/// After what time without food the log says so.
+/// A warning is logged once the watchdog has not been fed for this long.
 const UNFED_LOGGED: Duration = Duration::from_secs(2);
-/// What `systemctl enable sbd` creates, and `pcs stonith sbd enable`.
+/// Created by `systemctl enable sbd` and `pcs stonith sbd enable`.
 const SBD_ENABLED: [&str; 2] = [
     "/etc/systemd/system/corosync.service.requires/sbd.service",
     "/etc/systemd/system/pacemaker.service.requires/sbd.service",
 ];
 
-/// Says whether a kernel is loaded that writes a dump after a crash.
+/// Indicates whether a crash kernel is loaded.
 const CRASH_KERNEL: &str = "/sys/kernel/kexec_crash_loaded";
 
-/// How long the ring may keep silent members, if this node is to stop feeding its watchdog in time when it is
-/// cut off. `leeway` is that of its SBD disks, if it has any. Otherwise it has announced a time to the others,
-/// for the timeout of the `token` that it has started with.
+/// How long the ring may tolerate silent members, so that an isolated node still stops feeding its watchdog
+/// in time. `leeway` is the SBD disks' leeway, if there are any. Otherwise the limit follows from the reset
+/// time announced to the peers, which is based on the initial `token` timeout.
 pub(crate) fn silence_limit(leeway: Option<Duration>, token: Duration) -> SilenceLimit {
     match leeway {
         Some(leeway) => SilenceLimit {
@@ -63,8 +62,8 @@ pub(crate) fn sbd_is_enabled() -> bool {
     SBD_ENABLED.iter().any(|path| fs::symlink_metadata(path).is_ok())
 }
 
-/// Leaves only those variables of SBD that count: its package sets them whether or not it is in use. The
-/// watchdog of `corosync.conf` counts in any case, unless SBD has another one.
+/// Keeps only the effective SBD variables: the SBD package sets them even if SBD is not in use. The watchdog
+/// in `corosync.conf` always applies, unless SBD configures another one.
 pub(crate) fn settle(
     environment: &mut Environment,
     has_sbd: bool,
@@ -80,16 +79,16 @@ pub(crate) fn settle(
     }
     if let (None, Some(path)) = (environment.get("SBD_WATCHDOG_DEV"), &in_conf.device) {
         environment.set("SBD_WATCHDOG_DEV", path);
-        // The package of SBD sets another one in any case.
+        // Override the timeout that the SBD package always sets.
         if let Some(seconds) = in_conf.timeout_s {
             environment.set("SBD_WATCHDOG_TIMEOUT", &seconds.to_string());
         }
     }
 }
 
-/// The kernel of this host is about to be crashed. A dump takes longer than the timeout of the
-/// watchdog, so that is disarmed if there is a kernel that will write one. Otherwise the host hangs
-/// after the crash, and only the watchdog restarts it.
+/// Prepares for crashing the kernel. A dump takes longer than the watchdog timeout, so the watchdog is
+/// disarmed if a crash kernel is loaded. Without one, the host hangs after the crash, and only the watchdog
+/// resets it.
 pub(crate) fn let_dump_finish(watchdog: &mut Option<Watchdog>) {
     disarm_for_dump(watchdog, Path::new(CRASH_KERNEL));
 }
@@ -100,7 +99,7 @@ fn disarm_for_dump(watchdog: &mut Option<Watchdog>, crash_kernel: &Path) {
     }
 }
 
-/// The same for the watchdog that an earlier daemon has left armed when it crashed.
+/// Like `let_dump_finish`, for the watchdog that a crashed daemon left armed.
 pub(crate) fn disarm_left_one(environment: &Environment) {
     let path = Device::path(environment, environment.get("SBD_DEVICE").is_some());
     let path = path.filter(|_| is_loaded(Path::new(CRASH_KERNEL)));
@@ -110,8 +109,8 @@ pub(crate) fn disarm_left_one(environment: &Environment) {
     }
 }
 
-/// This daemon ends. What it leaves behind runs elsewhere as well soon, so only a restart of the host
-/// helps, and the watchdog stays armed for that.
+/// Called on exit. If resources may still be running, they will soon run elsewhere too, so the watchdog stays
+/// armed to reset the host.
 pub(crate) fn leave(watchdog: Option<Watchdog>, exit: &Exit) {
     watchdog.into_iter().filter(|_| !exit.needs_restart()).for_each(Watchdog::disarm);
 }
@@ -120,7 +119,7 @@ fn is_loaded(crash_kernel: &Path) -> bool {
     fs::read_to_string(crash_kernel).is_ok_and(|text| text.trim() == "1")
 }
 
-/// A watchdog that this daemon is to use.
+/// A configured watchdog device.
 #[derive(Debug)]
 pub(crate) struct Device {
     path: PathBuf,
@@ -130,15 +129,15 @@ pub(crate) struct Device {
 }
 
 impl Device {
-    /// The watchdog that the environment names. With disks, as with `sbd`, it takes `/dev/null` to do
-    /// without one.
+    /// The watchdog device from the environment. With disks, as in `sbd`, running without one requires
+    /// `/dev/null`.
     fn path(environment: &Environment, has_disks: bool) -> Option<&str> {
         let default = has_disks.then_some("/dev/watchdog");
         environment.get("SBD_WATCHDOG_DEV").or(default).filter(|path| *path != "/dev/null")
     }
 
-    /// The configured watchdog, if it protects this host. The timeout on the disks of SBD, if there are
-    /// any, takes precedence.
+    /// The configured watchdog, if it protects this host. The timeout on the SBD disks, if any, takes
+    /// precedence.
     ///
     /// # Errors
     /// If it cannot work as configured.
@@ -165,7 +164,7 @@ impl Device {
             );
         }
         let path = PathBuf::from(path);
-        // It would restart the machine that this container, and others, run on.
+        // The watchdog would reset the machine that this and other containers run on.
         if host::is_container() {
             warn!(
                 "{} is not used: it would restart the whole machine, and this is a container",
@@ -189,10 +188,10 @@ impl Device {
         }
     }
 
-    /// Arms it.
+    /// Arms the watchdog.
     ///
     /// # Errors
-    /// If it is in use, or cannot have this timeout.
+    /// If it is in use, or does not support this timeout.
     fn arm(&self) -> anyhow::Result<Armed> {
         let Device { path, timeout, flushes } = self;
         let name = path.display().to_string();
@@ -235,8 +234,8 @@ impl Device {
     }
 }
 
-/// The watchdog of this host. It is not touched before the host may live: if an earlier daemon has
-/// left something running, and its watchdog armed, that one must be able to expire.
+/// The watchdog of this host. It is not opened until the host may keep running: if an earlier daemon left
+/// resources running and the watchdog armed, it must be able to expire.
 #[derive(Debug)]
 pub(crate) enum Watchdog {
     Unused(Device),
@@ -244,7 +243,7 @@ pub(crate) enum Watchdog {
 }
 
 impl Watchdog {
-    /// Arms it if necessary, and feeds it, unless the host may not go on.
+    /// Arms the watchdog if necessary, and feeds it if `may_live`.
     ///
     /// # Errors
     /// If it cannot be armed.
@@ -257,7 +256,8 @@ impl Watchdog {
         Ok(())
     }
 
-    /// Has it restart the host as soon as it can, unless it is fed again. Returns after what time.
+    /// Makes the watchdog reset the host as soon as possible, unless it is fed again. Returns the time until
+    /// the reset.
     pub(crate) fn hurry(&mut self) -> Option<Duration> {
         match self {
             Watchdog::Unused(_) => None,
@@ -265,7 +265,6 @@ impl Watchdog {
         }
     }
 
-    /// The host no longer needs it.
     pub(crate) fn disarm(self) {
         if let Watchdog::Armed(mut armed) = self {
             armed.disarm();
@@ -280,23 +279,23 @@ pub(crate) struct Armed {
     name: String,
     timeout: Duration,
     flushes: bool,
-    /// When it was fed last.
+    /// Time of the last feed.
     fed: Instant,
-    /// Whether the log says that it is not being fed.
+    /// Whether the warning about not feeding has been logged.
     is_logged: bool,
-    /// Whether the timeout in force is shorter than `timeout`, and whether the driver can do that.
+    /// Whether the effective timeout is shorter than `timeout`, and whether the driver supports that.
     is_shortened: bool,
     is_exact: bool,
 }
 
-/// How many whole seconds are left of the timeout.
+/// The remaining timeout in whole seconds.
 fn seconds_left(timeout: Duration, unfed: Duration) -> Option<libc::c_int> {
     let left = timeout.saturating_sub(unfed).as_secs();
     libc::c_int::try_from(left).ok().filter(|left| *left > 0)
 }
 
 impl Armed {
-    /// Whether the kernel says that it cannot be disarmed.
+    /// Whether the kernel reports that the watchdog cannot be disarmed.
     fn stays_armed(&self) -> bool {
         let Ok(meta) = self.device.metadata() else { return false };
         let (major, minor) = (stat::major(meta.rdev()), stat::minor(meta.rdev()));
@@ -304,9 +303,9 @@ impl Armed {
         setting.is_ok_and(|text| text.trim() == "1")
     }
 
-    /// Sets the timeout; afterwards `seconds` is the one in force.
+    /// Sets the timeout; on return, `seconds` is the effective value.
     fn set_timeout(&self, seconds: &mut libc::c_int) -> nix::Result<()> {
-        // SAFETY: the descriptor is open, and the kernel writes the timeout in force to `seconds`.
+        // SAFETY: the descriptor is open, and the kernel writes the effective timeout to `seconds`.
         unsafe { ioctl::set_timeout(self.device.as_raw_fd(), seconds) }.map(drop)
     }
 
@@ -322,15 +321,15 @@ impl Armed {
         self.timeout
     }
 
-    /// Closing the device feeds it. So if this daemon dies while the host may not go on, only what is
-    /// left of the timeout must be in force.
+    /// Shortens the timeout to the remaining time. Closing the device feeds it, so a daemon crash would
+    /// otherwise restart the full countdown.
     fn shorten(&mut self, unfed: Duration) {
         let left = seconds_left(self.timeout, unfed).filter(|_| self.is_exact);
         let Some(wanted) = left else { return };
         let mut seconds = wanted;
         if self.set_timeout(&mut seconds).is_ok() {
             self.is_shortened = true;
-            // Each attempt feeds it as well.
+            // Each attempt also feeds the device, so stop if the driver rounds up.
             self.is_exact = seconds <= wanted;
         }
     }
@@ -339,7 +338,7 @@ impl Armed {
         if !may_live {
             let unfed = self.fed.elapsed();
             self.shorten(unfed);
-            // Each change of the membership takes a moment.
+            // Do not warn about the brief pause of a normal membership change.
             if unfed >= UNFED_LOGGED && !std::mem::replace(&mut self.is_logged, true) {
                 warn!(
                     "{} restarts this host in {} s unless the node finds the others again or stops \
@@ -347,7 +346,7 @@ impl Armed {
                     self.name,
                     self.timeout.saturating_sub(unfed).as_secs()
                 );
-                // Among them is the log, which says why.
+                // The sync includes the log, which has the reason.
                 if self.flushes {
                     host::flush();
                 }
@@ -413,7 +412,7 @@ mod tests {
         assert_eq!(settled(true, second, Some(9)), "/dev/watchdog, 5");
     }
 
-    /// An armed one, with an empty file as its device.
+    /// An armed watchdog backed by an empty file.
     fn armed(device: &Path) -> Option<Watchdog> {
         Some(Watchdog::Armed(Armed {
             device: File::create(device).unwrap(),
@@ -427,7 +426,7 @@ mod tests {
         }))
     }
 
-    /// A crash without a kernel that writes a dump leaves a host that hangs.
+    /// Without a crash kernel, the host hangs after a crash.
     #[test]
     fn a_crash_dump_is_not_cut_off_and_a_host_without_one_is_restarted() {
         let folder = tempfile::tempdir().unwrap();

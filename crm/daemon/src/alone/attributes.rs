@@ -1,4 +1,4 @@
-//! The attribute manager alone. Without a CIB, all attributes are private.
+//! The stand-alone attribute manager. Without a CIB, all attributes are private.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ impl AloneAttributes {
 
     fn change(&mut self, now: Instant, client: &str, message: Message) -> Response {
         self.handle(now, Input::Delivered(self.name.clone(), message));
-        // All members have it, as there is only one.
+        // With a single member, both sync points are reached at once.
         for point in ["local", "cluster"] {
             info!("Alerting client {client} for reached {point} sync point");
         }
@@ -106,7 +106,7 @@ impl Machine for AloneAttributes {
     }
 }
 
-/// What would be written to the CIB.
+/// Logs the values that would be written to the CIB.
 fn log_written(written: &[Written]) {
     let mut changes: BTreeMap<(&str, Option<&str>), usize> = BTreeMap::new();
     for Written { name, set, .. } in written {

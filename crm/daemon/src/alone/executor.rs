@@ -1,4 +1,4 @@
-//! The executor alone. Every client that listens is told of every result.
+//! The stand-alone executor. Every subscribed client receives every result.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::{Log, Options};
 /// Resource, action and interval.
 type Key = (String, String, u64);
 
-/// Who is told of the results of an operation, and the latest one.
+/// The recipients of an operation's results, and its latest result.
 struct Audience {
     only: Option<u32>,
     changes: bool,
@@ -69,21 +69,21 @@ impl AloneExecutor {
                     self.kills.insert(run, self.agents.start(run, operation));
                 }
                 Effect::Kill { run } => {
-                    // It may have ended just now.
+                    // The run may have just ended.
                     let _ = self.kills.remove(&run).map(|kill| kill.send(()));
                 }
                 Effect::Report(report) => self.report(&report, true),
                 Effect::Unchanged(report) => self.report(&report, false),
                 Effect::Cancelled { operation, tag } => self.cancelled(operation, &tag),
                 Effect::Retired(_) => {}
-                // What runs here ends with the test; nobody takes it over.
+                // Stand-alone resources exist only for a test; no later daemon adopts them.
                 Effect::Keep { .. } | Effect::AllStopped { .. } => {}
             }
         }
     }
 
     fn report(&mut self, report: &Report, changed: bool) {
-        // Whoever has cancelled it is told once it has ended.
+        // The cancelling client is notified when the operation has ended.
         if report.outcome.status == Status::Cancelled {
             return;
         }
@@ -123,7 +123,7 @@ impl AloneExecutor {
         self.tell(only, Event { resource, kind });
     }
 
-    /// Tells all clients, or only one, of an event. Those that do not keep up are disconnected.
+    /// Sends an event to all clients, or to only one. Slow clients are disconnected.
     fn tell(&mut self, only: Option<u32>, event: Event) {
         let response = Response::Alone(Answer::Event(event));
         self.listeners.retain(|(client, listener)| match only {

@@ -1,4 +1,4 @@
-//! The fencer alone. Its devices and levels come from requests instead of the CIB.
+//! The stand-alone fencer. Its devices and levels come from requests instead of the CIB.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl AloneFencer {
                     let (sender, timeout) =
                         (self.sender.clone(), Duration::from_millis(timeout_ms));
                     tasks::spawn(async move {
-                        // Nobody ends it early.
+                        // The run is never cancelled.
                         let (_stop, stopped) = oneshot::channel();
                         let hidden = complaints::secrets(&options, &options);
                         let result =
@@ -196,13 +196,13 @@ fn no_device(id: &str) -> Response {
     Response::Failed { code: exit::NOSUCH, reason }
 }
 
-/// Whether a device answers. One whose agent has no monitor may still list its nodes.
+/// Checks whether a device responds. An agent without `monitor` may still support `list`.
 async fn ask_device(device: &Device, timeout_ms: u64) -> Response {
     let mut reason = String::new();
     let params: Vec<(String, String)> = device.params.clone().into_iter().collect();
     let hidden = complaints::secrets(&params, &params);
     for action in ["monitor", "list"] {
-        // Nobody ends it early.
+        // The run is never cancelled.
         let (_kill, killed) = oneshot::channel();
         match fence::ask(device, action, timeout_ms, &hidden, killed).await {
             Ok(_) => return Response::Done,
@@ -213,7 +213,7 @@ async fn ask_device(device: &Device, timeout_ms: u64) -> Response {
     Response::Failed { code: exit::ERROR, reason }
 }
 
-/// A level's target as `stonith_admin` has it.
+/// Parses a level's target in `stonith_admin` syntax.
 fn target_of(text: &str) -> FenceTarget {
     match (text.strip_prefix('@'), text.split_once('=')) {
         (Some(pattern), _) => FenceTarget::Pattern(NamePattern::new(pattern)),

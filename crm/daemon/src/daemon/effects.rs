@@ -1,4 +1,4 @@
-//! How this host carries out a node's effects; [`crm_node::carry_out`] defines what they mean.
+//! Executes a node's effects on this host; [`crm_node::carry_out`] defines their semantics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use crate::{alerts, complaints, fence, host, plan, tasks, watchdog};
 
 /// The exit status of a daemon that must not be restarted automatically.
 const EXIT_FATAL: i32 = 100;
-/// The exit status of a daemon that has left because it cannot write: it may be restarted, and
-/// joins once it can.
+/// The exit status of a daemon that left because it cannot write the CIB. It may be restarted, and joins once
+/// it can write.
 const EXIT_DISK: i32 = 74;
 
 impl Driver for Daemon {
@@ -104,7 +104,7 @@ impl Driver for Daemon {
         self.remote_nodes.run(node, run, operation);
     }
 
-    /// The protocol has no message for it. The remote node ends agents itself after their time.
+    /// The protocol has no kill message. The remote node enforces agent timeouts itself.
     fn kill_remotely(&mut self, _node: &str, _run: crm_executor::RunId) {}
 
     fn run_fence_agent(
@@ -144,8 +144,8 @@ impl Driver for Daemon {
 
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall) {
         let (sender, runtime) = (self.sender.clone(), Handle::current());
-        // On a thread of its own: starting a program takes until its file can be read, and the file
-        // may be on a network file system whose server has just been lost.
+        // Use a blocking thread: spawning blocks until the executable is read, and it may be on a network
+        // file system whose server was just lost.
         tokio::task::spawn_blocking(move || {
             runtime.block_on(async move {
                 let result = alerts::call(call).await;
@@ -186,7 +186,7 @@ impl Driver for Daemon {
     fn reply(&mut self, id: u64, response: Response) {
         self.questions.replied(id);
         if let Some(client) = self.clients.remove(&id) {
-            // The tool may have hung up.
+            // The client may have disconnected.
             let _ = client.try_send(response);
         }
     }
@@ -248,7 +248,8 @@ impl Driver for Daemon {
     }
 
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog {
-        // The answer goes over the ring, and must not add to what waits for it: that could end this daemon.
+        // The reply goes over the ring and must not add to its backlog: an overflow would terminate this
+        // daemon.
         if self.ring.is_busy() {
             let lacks = "too many of its messages to the other members are waiting".to_owned();
             return NodeLog { lacks: Some(lacks), ..NodeLog::default() };
@@ -257,8 +258,8 @@ impl Driver for Daemon {
     }
 
     fn leave_ring(&mut self) {
-        // The ring's thread must not wait for this one. It also does nothing while this one does not seem
-        // to respond.
+        // Avoid a deadlock: the ring's thread must not block on this one. It also pauses while the main loop
+        // appears stalled.
         self.receiver.ignore_ring();
         self.alive.beat();
         self.ring.leave();
@@ -284,7 +285,7 @@ impl Driver for Daemon {
                 return;
             }
         };
-        // The ring's thread must not wait for this one.
+        // Avoid a deadlock: the ring's thread must not block on this one.
         self.receiver.close();
         self.alive.beat();
         self.ring.leave();

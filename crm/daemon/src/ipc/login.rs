@@ -1,7 +1,7 @@
 //! Checks a user's password with PAM.
 //!
-//! PAM's modules may hang or crash, and wait on purpose after a wrong password. So they run in a
-//! process of their own, which is this program again ([`check_password`]).
+//! PAM modules may hang or crash, and deliberately delay after a wrong password. They therefore run in a
+//! child process that re-executes this program ([`check_password`]).
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::io::Read;
@@ -19,16 +19,16 @@ use tracing::warn;
 use super::peer::{Refusal, Register};
 use crate::process;
 
-/// The word that makes this program check a password; the name of the PAM service follows.
+/// The subcommand that checks a password; its argument is the PAM service name.
 pub const CHECK_PASSWORD: &str = "check-password";
-/// What a refused user is told.
+/// The error message for a rejected login.
 const REFUSED: &str = "the login is refused: the user has to be a member of the group haclient, and \
                        the password has to be right";
-/// How long PAM may take.
+/// Timeout of a PAM check.
 const PAM_TIME: Duration = Duration::from_secs(20);
 
-/// Who has logged in, and the user's id. Only members of the cluster's group get as far as PAM, so
-/// that nobody can guess the passwords of others, or have them locked out.
+/// Authenticates a user and returns the identity and user id. Only members of the cluster group reach PAM,
+/// which prevents password guessing against, and lockout of, other accounts.
 pub(super) async fn check(
     register: &Register,
     service: &str,
@@ -49,7 +49,7 @@ pub(super) async fn check(
     let ended = match tokio::time::timeout(PAM_TIME, &mut run).await {
         Ok(ended) => ended,
         Err(_) => {
-            // It may have ended just now.
+            // The process may have just exited.
             let _ = kill.send(());
             let _ = run.await;
             let seconds = PAM_TIME.as_secs();
@@ -64,22 +64,22 @@ pub(super) async fn check(
     }
 }
 
-/// Logs why a login is refused, and returns what the user is told.
+/// Logs why a login is rejected, and returns the response for the user.
 pub(super) fn refuse(user: &str, from: IpAddr, (code, reason): Refusal) -> Response {
     warn!("the login of user {user:?} from {from} is refused: {reason}");
     let reason = match code {
-        // Which part of it is wrong is nobody's business.
+        // Do not reveal which part of the login was wrong.
         exit::INSUFFICIENT_PRIVILEGES => REFUSED.to_owned(),
         _ => reason,
     };
     Response::Failed { code, reason }
 }
 
-/// Checks the password on the standard input, after lines with the user and the host that he comes
-/// from.
+/// Checks a password. Standard input has one line each for the user and the client host, followed by the
+/// password.
 ///
 /// # Errors
-/// Why the login is refused.
+/// If the login is rejected.
 pub fn check_password(service: &str) -> Result<(), String> {
     let mut input = String::new();
     std::io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;
@@ -132,8 +132,8 @@ type GetItem = unsafe extern "C" fn(Handle, c_int, *mut *const c_void) -> c_int;
 type ErrorText = unsafe extern "C" fn(Handle, c_int) -> *const c_char;
 type Step = unsafe extern "C" fn(Handle, c_int) -> c_int;
 
-/// The functions of PAM's library. It is loaded only here, so that it is needed neither for building
-/// this program nor for running it.
+/// The functions of libpam. It is loaded only here, so it is neither a build nor a runtime dependency of the
+/// rest of the program.
 struct Pam {
     start: Start,
     set_item: SetItem,
@@ -183,8 +183,8 @@ impl Pam {
         let password = password.as_ptr().cast_mut().cast();
         let conversation = Conversation { converse: give_password, password };
         let mut handle: Handle = ptr::null_mut();
-        // SAFETY: all texts end with a zero, and they and the conversation outlive the handle, which
-        // is used only after a successful start and not after its end.
+        // SAFETY: all strings are NUL-terminated, and they and the conversation outlive the handle, which is
+        // used only between a successful start and its end.
         unsafe {
             let status = (self.start)(service.as_ptr(), user.as_ptr(), &conversation, &mut handle);
             if status != SUCCESS {
@@ -207,7 +207,7 @@ impl Pam {
     }
 
     /// # Safety
-    /// The handle has to be that of a transaction that has been started and not ended.
+    /// The handle must belong to a transaction that has been started and not ended.
     unsafe fn log_in(&self, handle: Handle, user: &CStr, host: &CStr) -> c_int {
         // SAFETY: PAM copies the items; the name that it returns is valid until the next call.
         unsafe {
@@ -223,7 +223,7 @@ impl Pam {
                     return status;
                 }
             }
-            // A module may have checked somebody else.
+            // A module may have changed the user name.
             let mut name = ptr::null();
             let status = (self.get_item)(handle, ITEM_USER, &mut name);
             let same = status == SUCCESS && !name.is_null() && CStr::from_ptr(name.cast()) == user;
@@ -232,7 +232,7 @@ impl Pam {
     }
 }
 
-/// Answers what PAM's modules ask for: the password. They release the answers.
+/// PAM conversation callback: supplies the password. PAM frees the replies.
 unsafe extern "C" fn give_password(
     count: c_int,
     messages: *mut *const Message,
@@ -240,8 +240,8 @@ unsafe extern "C" fn give_password(
     password: *mut c_void,
 ) -> c_int {
     let Ok(count) = usize::try_from(count) else { return CONVERSATION_ERROR };
-    // SAFETY: there are as many messages as PAM says; the password is the text in `Conversation`. The
-    // answers are allocated as PAM releases them, with `free`.
+    // SAFETY: PAM passes `count` messages, and the password is the string in `Conversation`. The replies are
+    // allocated with the C allocator, because PAM releases them with `free`.
     unsafe {
         let answers: *mut Reply = libc::calloc(count.max(1), size_of::<Reply>()).cast();
         if answers.is_null() {

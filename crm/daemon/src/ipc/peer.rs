@@ -1,9 +1,9 @@
 //! Identifies the peer of a connection.
 //!
-//! The kernel provides its user and process id. Everything else has to be looked up: names in the
-//! user database, which may be slow or hang, and the command line, which is read from the peer's
-//! memory. This happens on a limited number of threads that may block, with a time limit, and
-//! nothing is read about a peer without access.
+//! The kernel provides the user and process id. Everything else must be looked up: names in the user
+//! database, which may be slow or hang, and the command line, which is read from the peer's memory. Lookups
+//! run with a timeout on a bounded number of blocking threads, and nothing is read about an unauthorized
+//! peer.
 
 use std::fs::File;
 use std::io::Read;
@@ -21,7 +21,7 @@ use tokio::task::spawn_blocking;
 
 /// Members of this group may connect.
 const GROUP: &str = "haclient";
-/// The cluster's own user.
+/// The cluster user.
 const CLUSTER_USER: &str = "hacluster";
 /// The number of simultaneous user lookups.
 const LOOK_UPS_MAX: usize = 8;
@@ -34,7 +34,7 @@ const COMMAND_TIME: Duration = Duration::from_secs(1);
 /// How much of a command line is read: a path and two words.
 const COMMAND_BYTES: u64 = 4096 + 64;
 
-/// Why a peer is refused: exit status and reason.
+/// A rejection: exit status and reason.
 pub(super) type Refusal = (i32, String);
 
 /// Identifies a peer.
@@ -51,8 +51,7 @@ impl Register {
         }
     }
 
-    /// The user with these credentials; `cluster` is the id of the cluster's own user, if it is
-    /// known.
+    /// Resolves credentials to a user. `cluster` is the id of the cluster user, if known.
     pub(super) async fn identify(
         &self,
         credentials: UCred,
@@ -85,7 +84,7 @@ impl Register {
     /// A member of the cluster's group who logs in from another host, and the user's id.
     pub(super) async fn member(&self, user: &str, from: IpAddr) -> Result<(Who, u32), Refusal> {
         let name = user.to_owned();
-        // Access rules name users as the data base does, which may know other spellings.
+        // ACLs use the database's canonical name, but the database may accept other spellings.
         let look_up = move || {
             let user = User::from_name(&name).ok().flatten()?;
             let groups = groups_of(&user.name);
@@ -105,8 +104,8 @@ impl Register {
         Ok((Who { user: known.name, groups, client, ..Who::default() }, id))
     }
 
-    /// Whose permissions apply if the peer `own` acts for `user`. `groups` are looked up if they are
-    /// not given.
+    /// The identity that applies when the peer `own` impersonates `user`. `groups` are looked up if not
+    /// given.
     pub(super) async fn on_behalf_of(
         &self,
         own: &Who,
@@ -116,8 +115,8 @@ impl Register {
         if user.is_empty() {
             return Err((exit::USAGE, "the user to act for has no name".to_owned()));
         }
-        // Between root and the cluster's own user there is nothing to restrict, and neither gains
-        // anything by the name of the other.
+        // Root and the cluster user are both unrestricted, so neither gains anything by impersonating the
+        // other.
         if user == own.user || (is_trusted(&own.user) && is_trusted(&user)) {
             return Ok(own.clone());
         }
@@ -140,8 +139,7 @@ impl Register {
     }
 }
 
-/// The refusal of somebody whose name or groups are not found out in time; `key` is the user's id or
-/// name.
+/// The rejection after a user or group lookup has timed out; `key` is the user's id or name.
 fn look_up_hangs(who: &str, key: &str) -> Refusal {
     let reason = format!(
         "{who} could not be looked up within {} s: see that the system's user data base answers \
@@ -170,18 +168,18 @@ async fn within<T: Send + 'static>(
     tokio::time::timeout(limit, done).await.ok().flatten()
 }
 
-/// Whether a user may connect at all. Access rules decide what members of the group may do; without
-/// rules (`enable-acl`) they may change the CIB as root can.
+/// Whether a user may connect at all. ACLs restrict members of the group; without ACLs (`enable-acl`) they
+/// may change the CIB as root can.
 fn may_ask(user: &str, groups: &[String]) -> bool {
     is_trusted(user) || groups.iter().any(|group| group == GROUP)
 }
 
-/// Whether a user is exempt from access rules.
+/// Whether a user is exempt from ACLs.
 pub(crate) fn is_trusted(user: &str) -> bool {
     matches!(user, "root" | CLUSTER_USER)
 }
 
-/// The id of the cluster's own user.
+/// The id of the cluster user.
 pub(super) async fn cluster_user() -> Option<u32> {
     let look_up = || User::from_name(CLUSTER_USER).ok().flatten();
     spawn_blocking(look_up).await.ok().flatten().map(|user| user.uid.as_raw())
@@ -228,8 +226,8 @@ fn start_of(path: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The first words of a command line, two at most: noun and verb. Anything that looks like a name
-/// or a value is left out, as it may be a secret.
+/// The first two words of a command line at most: noun and verb. Anything that looks like a name or a value
+/// is omitted, as it may be a secret.
 fn verb<'a>(words: impl Iterator<Item = std::borrow::Cow<'a, str>>) -> String {
     let plain = |word: &std::borrow::Cow<'a, str>| {
         let letters = |c: char| c.is_ascii_lowercase() || c == '-';
@@ -294,7 +292,7 @@ mod tests {
         let (go, wait) = std::sync::mpsc::channel::<()>();
         let short = Duration::from_millis(1);
         assert_eq!(within(&permits, short, move || _ = wait.recv()).await, None);
-        // The first one still holds the only permit, so this one never starts.
+        // The first job still holds the only permit, so this one never starts.
         let (begun, is_begun) = std::sync::mpsc::channel::<()>();
         assert_eq!(within(&permits, short, move || _ = begun.send(())).await, None);
         assert!(is_begun.try_recv().is_err());

@@ -1,9 +1,8 @@
 //! Access to the CIB from other hosts (`remote-tls-port`).
 //!
-//! Both sides need a certificate that the cluster's own authority has issued, so a stranger gets no
-//! further than the TLS handshake. Then the tool logs in with one small frame: the user has to be a
-//! member of the cluster's group, and PAM checks the password (see [`super::login`]). What the user
-//! may do follows from the access rules, as on a node; but only the CIB can be read and changed.
+//! Both sides need a certificate from the cluster's CA, so an unknown peer fails the TLS handshake. The tool
+//! then logs in with one small frame: the user must be a member of the cluster group, and PAM checks the
+//! password (see [`super::login`]). ACLs apply as on a node, but only the CIB can be read and changed.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,18 +23,18 @@ use tracing::{debug, info, warn};
 use super::{Desk, Limits, login, send};
 use crate::tasks;
 
-/// Connections from other hosts, in total.
+/// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;
-/// Those of them that have not logged in yet.
+/// Maximum number of unauthenticated connections.
 const STRANGERS_MAX: usize = 16;
-/// Those of them from the same address, so that one host cannot keep all others out.
+/// Maximum number of unauthenticated connections per address, so that one host cannot lock out all others.
 const STRANGERS_FROM_ONE_MAX: usize = 4;
-/// How long a connection may take until it has sent its login.
+/// Timeout for a connection to send its login.
 const LOGIN_TIME: Duration = Duration::from_secs(15);
-/// The pause after an error of the system, such as too many open files.
+/// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The requests that are served: they concern the CIB, or what `crm_mon` shows beside it.
+/// Whether a request is allowed remotely: it concerns the CIB, or other data that `crm_mon` shows.
 pub(super) fn serves(request: &Request) -> bool {
     matches!(
         request,
@@ -50,12 +49,12 @@ pub(super) fn serves(request: &Request) -> bool {
     )
 }
 
-/// The way in from other hosts.
+/// The listener for other hosts.
 pub(crate) struct Remote {
     desk: Arc<Desk>,
-    /// 0 if it is closed.
+    /// 0 if not listening.
     port: u16,
-    /// Ends with all its connections when it is aborted.
+    /// The accept task. Aborting it closes all its connections.
     door: Option<JoinHandle<()>>,
 }
 
@@ -64,12 +63,12 @@ impl Remote {
         Remote { desk, port: 0, door: None }
     }
 
-    /// Where the requests of users on other hosts are answered.
+    /// The shared state that serves requests from other hosts.
     pub(crate) fn desk(&self) -> Arc<Desk> {
         Arc::clone(&self.desk)
     }
 
-    /// Listens on this port from now on, and on no other one; 0 closes all connections.
+    /// Switches to listening on this port; 0 closes all connections.
     pub(crate) fn listen_on(&mut self, port: u16, environment: &Environment) {
         if port == self.port {
             return;
@@ -135,14 +134,14 @@ impl Door {
                     };
                     let full = connections.len() >= CONNECTIONS_MAX;
                     let place = strangers.take_in(from.ip());
-                    // Who finds no place is hung up on, and may try again.
+                    // Over the limit: drop the connection. The client may retry.
                     let Some(place) = place.filter(|_| !full) else { continue };
                     let door = Arc::clone(&self);
                     connections.spawn(async move {
                         let known = door.admit(stream, from).await;
                         drop(place);
                         if let Some(Known { stream, who, uid }) = known {
-                            // If a tool hangs up or sends garbage, only the tool itself is affected.
+                            // A disconnect or malformed request affects only that client.
                             let _ = door.desk.serve_remote(stream, who, uid).await;
                         }
                     });
@@ -152,16 +151,16 @@ impl Door {
         }
     }
 
-    /// Read for each connection, so that renewed certificates are used at once.
+    /// Loaded for each connection, so that renewed certificates take effect immediately.
     async fn tls(&self) -> Result<TlsAcceptor, String> {
         let certificates = self.certificates.clone();
         let config = spawn_blocking(move || certificates.for_server()).await;
         config.map_err(|error| error.to_string())?.map(TlsAcceptor::from)
     }
 
-    /// Who it is, after a login; everybody else has been refused.
+    /// Authenticates a connection; `None` if it was rejected.
     async fn admit(&self, stream: TcpStream, from: SocketAddr) -> Option<Known> {
-        // A tool whose host is gone must not keep its place.
+        // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
         let (mut stream, login) = match begun.unwrap_or_else(|_| Err("it is too slow".to_owned())) {
@@ -194,12 +193,12 @@ impl Door {
     }
 }
 
-/// The addresses of connections that have not logged in yet.
+/// The addresses of unauthenticated connections.
 #[derive(Clone, Default)]
 struct Strangers(Arc<Mutex<Vec<IpAddr>>>);
 
 impl Strangers {
-    /// A place for a connection, if there is one; it is free again once the result is dropped.
+    /// Reserves a slot for a connection, if one is free. Dropping the result releases it.
     fn take_in(&self, from: IpAddr) -> Option<Place> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_host = known.iter().filter(|other| **other == from).count();
@@ -225,7 +224,7 @@ impl Drop for Place {
     }
 }
 
-/// A connection of somebody who has logged in.
+/// An authenticated connection.
 struct Known {
     stream: TlsStream<TcpStream>,
     who: Who,
@@ -243,7 +242,7 @@ async fn read_login(stream: &mut (impl AsyncRead + Unpin)) -> Result<Login, Stri
     crm_ipc::decode(&body).map_err(|error| error.to_string())
 }
 
-/// On all addresses: where there is IPv6, its socket accepts IPv4 as well.
+/// Listens on all addresses, with a dual-stack socket if IPv6 is available.
 async fn listen(port: u16) -> std::io::Result<TcpListener> {
     match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
         Ok(listener) => Ok(listener),
@@ -251,7 +250,7 @@ async fn listen(port: u16) -> std::io::Result<TcpListener> {
     }
 }
 
-/// A user of another host has to share what is for all users but root and the cluster's own.
+/// Remote users share the limits of unprivileged local users.
 pub(super) const LIMITS: Limits = Limits { remote: true, ..Limits::OTHERS };
 
 #[cfg(test)]

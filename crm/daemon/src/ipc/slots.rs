@@ -1,14 +1,14 @@
-//! Limits the number of connections, in total and for each user.
+//! Limits the number of connections, in total and per user.
 //!
-//! Root and the cluster's own user have reserved slots, and no single user can take those of all
-//! others: whoever keeps connections open blocks only himself.
+//! Root and the cluster user have reserved slots, and no single user can take all shared slots, so a user who
+//! keeps connections open blocks no other user.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Connections of root.
 const ROOT_MAX: usize = 256;
-/// Connections of the cluster's own user.
+/// Connections of the cluster user.
 const CLUSTER_MAX: usize = 128;
 /// Connections of one other user.
 const USER_MAX: usize = 32;
@@ -26,10 +26,10 @@ pub(super) struct Slot {
 }
 
 impl Slots {
-    /// Takes a slot for `uid`; `cluster` is the id of the cluster's own user, if it exists.
+    /// Takes a slot for `uid`; `cluster` is the id of the cluster user, if it exists.
     ///
     /// # Errors
-    /// Why there is none, in words for the user.
+    /// A message for the user if no slot is free.
     pub(super) fn take(self: &Arc<Slots>, uid: u32, cluster: Option<u32>) -> Result<Slot, String> {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = open.get(&uid).copied().unwrap_or(0);

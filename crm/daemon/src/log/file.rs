@@ -1,4 +1,4 @@
-//! A log file, which others may rename and remove.
+//! A log file that other programs may rename or remove.
 
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::output::Output;
 use crate::folder::Folder;
 
-/// How often to check whether the file still has its name.
+/// Interval for checking whether the file was rotated.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
 
 /// A log file and its thread.
@@ -30,7 +30,7 @@ impl LogFile {
         LogFile { path, mode, output }
     }
 
-    /// Whether it is the file with this path and mode.
+    /// Whether this file has the given path and mode.
     pub(super) fn is(&self, path: &str, mode: u32) -> bool {
         self.path == Path::new(path) && self.mode == mode
     }
@@ -41,7 +41,7 @@ struct Appender {
     path: PathBuf,
     mode: u32,
     file: Option<File>,
-    /// When the file was last found to have its name.
+    /// Time of the last rotation check.
     checked: Instant,
     fails: bool,
 }
@@ -52,8 +52,8 @@ impl Appender {
         Appender { path, mode, file: None, checked: Instant::now(), fails: false }
     }
 
-    /// Appends a line; returns whether it could. That the file cannot be written, and that it can be
-    /// again, is logged elsewhere.
+    /// Appends a line and returns whether that succeeded. Write failures and recovery are logged to the other
+    /// outputs.
     fn write(&mut self, line: &[u8]) -> bool {
         let result = self.append(line);
         let path = self.path.display();
@@ -82,14 +82,14 @@ impl Appender {
     }
 }
 
-/// Whether the file still has this name: logrotate and others rename logs without telling.
+/// Whether `path` still refers to the file: logrotate and others rename logs without notification.
 fn has_name(file: &File, path: &Path) -> bool {
     let (Ok(file), Ok(named)) = (file.metadata(), path.symlink_metadata()) else { return false };
     (file.dev(), file.ino()) == (named.dev(), named.ino())
 }
 
-/// Opens a file to append to it. Users who own its folder cannot lead the log elsewhere: links are
-/// refused, and the folders around that one have to belong to root or to this process.
+/// Opens a file for appending. The owner of its directory cannot redirect the log: symlinks are rejected, and
+/// all ancestor directories must belong to root or to this process.
 fn open(path: &Path, mode: u32) -> io::Result<File> {
     let refused = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
     let (Some(parent), Some(name)) = (path.parent(), path.file_name().and_then(|n| n.to_str()))
@@ -140,7 +140,7 @@ mod tests {
         assert!(log.write(b"c\n"));
         assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\n");
         assert_eq!(fs::read_to_string(&path).unwrap(), "c\n");
-        // A link does not lead it back to the old file.
+        // A symlink to the old file is not followed.
         fs::remove_file(&path).unwrap();
         symlink(&old, &path).unwrap();
         later(&mut log);

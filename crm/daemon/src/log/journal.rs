@@ -1,4 +1,4 @@
-//! systemd's journal, in its own protocol: a message there has fields, by which it can be found.
+//! Logs to systemd's journal with its native protocol, which supports searchable fields.
 //!
 //! Each message is one datagram: <https://systemd.io/JOURNAL_NATIVE_PROTOCOL/>.
 
@@ -11,20 +11,19 @@ use tracing_subscriber::fmt::format::{DefaultFields, DefaultVisitor, Writer};
 
 use super::output::Line;
 
-/// Where the journal receives messages, if it runs.
+/// The journal's socket.
 const SOCKET: &str = "/run/systemd/journal/socket";
-/// The length of the longest message; what is beyond is in the log files. A datagram has a limit.
+/// Maximum message length, because datagrams are limited. The log files have the full text.
 const MESSAGE_MAX: usize = 64 << 10;
 
-/// What a message is about: the names of fields in the sources, and in the journal. They are not part
-/// of the text.
+/// Subject fields: their names in the source code and in the journal. They are not part of the message text.
 const ABOUT: [(&str, &str); 3] = [
     ("about.node", "SYSTOLE_NODE"),
     ("about.resource", "SYSTOLE_RESOURCE"),
     ("about.operation", "SYSTOLE_OPERATION"),
 ];
 
-/// The parts of the daemon by the modules that log; the first that matches counts.
+/// Maps logging modules to subsystems; the first match wins.
 const SUBSYSTEMS: [(&str, &str); 11] = [
     ("membership_witness", "witness"),
     ("membership", "ring"),
@@ -90,7 +89,7 @@ impl Visit for Fields<'_> {
     }
 }
 
-/// A connection to the journal. It needs none that could break: each message is sent to the path.
+/// A journal client. Connectionless: each message is sent to the socket path.
 pub(super) struct Journal {
     socket: UnixDatagram,
     path: PathBuf,
@@ -107,7 +106,7 @@ impl Journal {
         Some(Journal { socket, path: path.to_owned() })
     }
 
-    /// Returns whether the message has been taken.
+    /// Returns whether the message was sent.
     pub(super) fn write(&self, line: &Line) -> bool {
         self.socket.send_to(&entry(line), &self.path).is_ok()
     }
@@ -133,7 +132,7 @@ fn entry(line: &Line) -> Vec<u8> {
     };
     add("MESSAGE", &message[..end]);
     add("PRIORITY", &(line.severity as i32).to_string());
-    // As syslog(3) numbers facilities, they leave room for the severity.
+    // syslog(3) shifts facility numbers to leave room for the severity.
     add("SYSLOG_FACILITY", &(line.facility as i32 >> 3).to_string());
     add("SYSLOG_IDENTIFIER", "systole");
     add("SYSLOG_PID", &std::process::id().to_string());

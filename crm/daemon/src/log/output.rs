@@ -1,5 +1,5 @@
-//! An output of the log, with a queue and a thread of its own: nobody who logs waits for a pipe, a
-//! disk or the system log, and one that hangs does not silence the others.
+//! A log output with its own queue and thread. Logging never blocks on a pipe, a disk or the system log, and
+//! a hung output does not affect the others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use tracing::warn;
 use super::journal::JournalField;
 use crate::clock::wall_ms;
 
-/// The maximum number of lines that wait for the thread, beside the one that it is writing.
+/// Maximum number of queued lines, excluding the one being written.
 const WAITING_MAX: usize = 8192;
 
 /// One message.
@@ -20,22 +20,22 @@ pub(super) struct Line {
     pub(super) at_ms: u64,
     /// Time, level, message and a newline.
     pub(super) text: String,
-    /// Where in the text the message begins.
+    /// Offset of the message in `text`.
     pub(super) start: usize,
     /// For the system log.
     pub(super) severity: Severity,
     pub(super) facility: Facility,
-    /// What the journal gets beside the message.
+    /// Structured fields for the journal.
     pub(super) fields: Vec<JournalField>,
 }
 
 impl Line {
-    /// The message alone.
+    /// The message without time and level.
     pub(super) fn message(&self) -> &str {
         self.text.get(self.start..).unwrap_or_default().trim_end()
     }
 
-    /// Stands for lines that were dropped.
+    /// A placeholder for dropped lines.
     pub(super) fn missing(count: u64) -> Line {
         let lines = if count == 1 { "line is" } else { "lines are" };
         let text = format!(
@@ -46,7 +46,7 @@ impl Line {
     }
 }
 
-/// The end of an output at which lines go in. The thread ends with it.
+/// The sending end of an output. Dropping it ends the thread.
 pub(super) struct Output {
     queue: SyncSender<Entry>,
     counts: Arc<Counts>,
@@ -67,8 +67,8 @@ struct Counts {
 }
 
 impl Output {
-    /// Starts a thread that calls `write` with each line. It returns whether the line was written;
-    /// those that were not are counted, like those that do not fit into the queue.
+    /// Starts a thread that calls `write` for each line. `write` returns whether it succeeded; failed lines
+    /// count as dropped.
     pub(super) fn start(write: impl FnMut(&Line) -> bool + Send + 'static) -> Output {
         let (queue, entries) = sync_channel(WAITING_MAX + 1);
         let counts = Arc::new(Counts::default());
@@ -80,11 +80,11 @@ impl Output {
         Output { queue, counts }
     }
 
-    /// Has the line written, or drops it if too many are waiting.
+    /// Queues the line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &Arc<Line>) {
         let dropped = self.counts.dropped.swap(0, Ordering::Relaxed);
-        // A full queue is not tried: the sender would spin while the thread takes out a line, and the
-        // ring's thread, with its priority, could keep it from that for long.
+        // Never send to a full queue: the sender would spin while the thread dequeues, and the high-priority
+        // ring thread could starve it (priority inversion).
         let fits = self.counts.waiting.fetch_add(1, Ordering::Relaxed) <= WAITING_MAX;
         if !fits || self.queue.try_send(Entry { dropped, line: Arc::clone(line) }).is_err() {
             self.counts.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -108,7 +108,7 @@ fn write_lines(entries: &Receiver<Entry>, counts: &Counts, mut write: impl FnMut
         if missing > 0 || !write(&line) {
             missing += 1;
         }
-        // After the last line of a burst there may be none for long.
+        // Report drops at the end of a burst, because the next line may be far off.
         if counts.waiting.load(Ordering::Relaxed) == 1 {
             missing += counts.dropped.swap(0, Ordering::Relaxed);
             if missing > 0 && write(&Line::missing(missing)) {
@@ -137,7 +137,7 @@ mod tests {
         let (written, lines) = mpsc::channel();
         let output = Output::start(move |line| {
             let _ = started.send(());
-            // Hangs until the other end is gone.
+            // Blocks until the other end is dropped.
             let _ = blocked.recv();
             written.send(line.message().to_owned()).is_ok()
         });

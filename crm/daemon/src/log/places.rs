@@ -1,4 +1,4 @@
-//! Which messages go where.
+//! Routes log messages to their destinations.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 
 use super::file::LogFile;
 
-/// The crates of the ring begin like this; they log as `corosync.conf` says.
+/// Name prefix of the ring's crates, which log according to `corosync.conf`.
 const RING: &str = "membership";
-/// The log of Pacemaker, where operators look for it.
+/// Pacemaker's log file, where operators expect the log.
 const LOGFILE: &str = "/var/log/pacemaker/pacemaker.log";
 
 /// The variable with the user's own filter.
 const FILTER: &str = "SYSTOLE_LOG";
 
-/// The module that does the work of a part of the ring.
+/// The module that implements a ring subsystem.
 fn module(subsystem: Subsystem) -> &'static str {
     match subsystem {
         Subsystem::Ring => "membership_transport",
@@ -29,22 +29,22 @@ fn module(subsystem: Subsystem) -> &'static str {
     }
 }
 
-/// Filters for each place.
+/// The filter of each destination.
 pub(super) struct Places {
     pub(super) timestamp: Timestamp,
     stderr: Targets,
     files: Vec<(Targets, Arc<LogFile>)>,
     syslog: Targets,
-    /// Whether the journal collects the standard error as well, beside the system log.
+    /// Whether the journal collects standard error in addition to the system log.
     journal: bool,
     /// For the ring, and for everything else.
     facilities: [Facility; 2],
-    /// What resource agents are told about this, by variables that `ocf-shellfuncs` reads.
+    /// Log settings for resource agents, as the variables that `ocf-shellfuncs` reads.
     pub(super) for_agents: Vec<(&'static str, String)>,
 }
 
 impl Places {
-    /// For the time before the configuration has been read.
+    /// The destinations before the configuration has been read.
     pub(super) fn stderr_only() -> Places {
         let info = Targets::new().with_default(LevelFilter::INFO);
         Places {
@@ -58,15 +58,15 @@ impl Places {
         }
     }
 
-    /// The same, and everything in this file too.
+    /// Logs to standard error and to this file.
     pub(super) fn with_file(path: &str) -> Places {
         let info = Targets::new().with_default(LevelFilter::INFO);
         let file = Arc::new(LogFile::start(path, 0o640));
         Places { files: vec![(info, file)], ..Places::stderr_only() }
     }
 
-    /// The places in these settings, and what is wrong with them. `journal` is as in
-    /// [`is_journal`]. Files that were `before` stay open.
+    /// Returns the destinations for these settings, and any configuration errors. `journal` is as in
+    /// [`is_journal`]. Files that are open in `before` stay open.
     pub(super) fn new(
         logging: &Logging,
         environment: &Environment,
@@ -79,7 +79,7 @@ impl Places {
                 .push(format!("{FILTER} is ignored: write for example 'crm_daemon=debug,info'"));
         }
         let debugs = environment.get("PCMK_debug").map(parse_bool);
-        // It may also name parts of Pacemaker, which are not separate here.
+        // The value may also name Pacemaker subsystems, which are not separate here.
         let debugs = !matches!(debugs, None | Some(Some(false)));
         let detail = if debugs { LevelFilter::DEBUG } else { LevelFilter::INFO };
 
@@ -99,9 +99,9 @@ impl Places {
             })
         });
 
-        // What the system log has, with its own priority, must not reach the journal again.
+        // Avoid duplicates in the journal of messages that also go to the system log.
         let ring_wanted = logging.to_stderr && !(journal && logging.to_syslog);
-        // Without PCMK_stderr, the cluster's messages are only for those who start it by hand.
+        // Without PCMK_stderr, cluster messages go to stderr only on a manual start.
         let asked = environment.get("PCMK_stderr").and_then(parse_bool);
         let others_wanted =
             asked.unwrap_or(logging.to_stderr && !journal) && !(journal && facility != "none");
@@ -124,7 +124,7 @@ impl Places {
         passes(&self.stderr, message) && !(self.journal && passes(&self.syslog, message))
     }
 
-    /// The files that the message belongs into.
+    /// The files that receive the message.
     pub(super) fn files(&self, message: &Metadata<'_>) -> impl Iterator<Item = &LogFile> {
         let wanted = self.files.iter().filter(|(filter, _)| passes(filter, message));
         wanted.map(|(_, file)| &**file)
@@ -134,19 +134,19 @@ impl Places {
         self.files.iter().map(|(_, file)| &**file)
     }
 
-    /// The facility, if the message belongs into the system log.
+    /// The facility, if the message goes to the system log.
     pub(super) fn syslog(&self, message: &Metadata<'_>) -> Option<Facility> {
         let [ring, other] = self.facilities;
         let facility = if message.target().starts_with(RING) { ring } else { other };
         passes(&self.syslog, message).then_some(facility)
     }
 
-    /// Whether the message belongs anywhere.
+    /// Whether any destination receives the message.
     pub(super) fn want(&self, message: &Metadata<'_>) -> bool {
         self.filters().any(|filter| passes(filter, message))
     }
 
-    /// The level of the least important messages that are wanted.
+    /// The most verbose level of any destination.
     pub(super) fn most_detailed(&self) -> LevelFilter {
         let levels = self.filters().flat_map(|filter| {
             let named = filter.iter().map(|(_, level)| level);
@@ -179,8 +179,7 @@ fn mode_of(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 8).ok()
 }
 
-/// The files, each with what belongs into it. If the ring and the cluster have the same one, it is
-/// opened once.
+/// The log files, each with its filter. A file shared by the ring and the cluster is opened once.
 fn files(
     logging: &Logging,
     environment: &Environment,
@@ -215,8 +214,7 @@ fn filter_of_user() -> Option<Targets> {
     std::env::var(FILTER).ok()?.parse().ok()
 }
 
-/// Whether systemd's journal collects the standard error, and with that what is logged there: see
-/// `$JOURNAL_STREAM` in systemd.exec(5).
+/// Whether systemd's journal collects standard error; see `$JOURNAL_STREAM` in systemd.exec(5).
 pub(super) fn is_journal() -> bool {
     let stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
     let Ok(stat) = nix::sys::stat::fstat(std::io::stderr()) else { return false };
@@ -247,7 +245,7 @@ fn filter(level: LogLevel) -> LevelFilter {
 
 fn facility_named(name: &str) -> Option<Facility> {
     Some(match name {
-        // Nothing is logged with it.
+        // The facility is unused in this case.
         "none" => Facility::LOG_DAEMON,
         "daemon" => Facility::LOG_DAEMON,
         "user" => Facility::LOG_USER,

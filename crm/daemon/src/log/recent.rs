@@ -1,4 +1,4 @@
-//! The latest messages, in memory, for tools on any node.
+//! In-memory buffer of recent log messages, for queries from any node.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -8,14 +8,14 @@ use nix::syslog::Severity;
 
 use super::output::{Line, Output};
 
-/// The most bytes of messages that are kept: mostly several thousand messages.
+/// Buffer size in bytes; usually several thousand messages.
 const KEPT_MAX: usize = 1 << 20;
-/// The most bytes of one message.
+/// Maximum size of one message in bytes.
 const TEXT_MAX: usize = 1000;
-/// The most bytes that are told at a time: they go over the ring.
+/// Maximum size of a reply in bytes; replies go over the ring.
 const TOLD_MAX: usize = 32 << 10;
 
-/// The latest messages, with a thread like all other places of the log.
+/// The recent messages, with their own thread like every other log output.
 pub(super) struct Recent {
     kept: Arc<Mutex<Kept>>,
     pub(super) output: Output,
@@ -32,7 +32,7 @@ impl Recent {
         Recent { kept, output }
     }
 
-    /// The messages from the first to the second time, as far as there is room for them.
+    /// Returns the messages in a time range, up to the size limit.
     pub(super) fn between(&self, span: (u64, u64)) -> NodeLog {
         self.kept.lock().unwrap_or_else(|e| e.into_inner()).between(span)
     }
@@ -40,9 +40,9 @@ impl Recent {
 
 struct Kept {
     lines: VecDeque<LogLine>,
-    /// The size of all of them.
+    /// Total size of the messages.
     size: usize,
-    /// All messages since then are there.
+    /// The buffer is complete from this time on.
     since_ms: u64,
 }
 
@@ -95,7 +95,7 @@ impl Kept {
     }
 }
 
-/// The bytes that a message takes in memory, which are more than in an answer.
+/// A message's size in memory, which exceeds its size in a reply.
 fn size(line: &LogLine) -> usize {
     size_of::<LogLine>() + line.text.len()
 }

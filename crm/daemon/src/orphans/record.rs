@@ -41,9 +41,9 @@ impl Record {
         Some(Record { action, leader })
     }
 
-    /// The living processes of the action: the agent's process group, those with its marker, which
-    /// `timeout`, `su` or `setsid` may have put in another group, and the descendants of both. The
-    /// process `own` and its descendants are never included.
+    /// The live processes of the action: the agent's process group, processes with its marker (which
+    /// `timeout`, `su` or `setsid` may have moved to another group), and the descendants of both. The process
+    /// `own` and its descendants are never included.
     pub(super) fn processes(
         &self,
         table: &[Process],
@@ -55,7 +55,7 @@ impl Record {
             table.iter().any(|p| p.id == leader.id && p.started != leader.started)
         };
         let leader = self.leader.filter(|leader| !is_reused(leader));
-        // The session tells apart a later group with this id whose leader has exited as well.
+        // The session id distinguishes a later group with the same id whose leader has also exited.
         let in_group = |p: &Process| {
             leader.is_some_and(|leader| {
                 (p.group, p.session) == (leader.id, leader.session) && p.started >= leader.started

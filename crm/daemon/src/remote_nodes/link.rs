@@ -25,30 +25,30 @@ use crate::ipc::Desk;
 use crate::process::OUTPUT_MAX;
 use crate::queue::{self, Incoming};
 
-/// The largest message of a remote node.
+/// Maximum size of a message from a remote node.
 const MESSAGE_MAX: u32 = 32 << 20;
-/// How long an agent may take to print its metadata, which delays the result of its first operation.
+/// Timeout of a metadata call, which delays the result of the agent's first operation.
 const METADATA_TIME: Duration = Duration::from_secs(10);
-/// How long the last messages may take.
+/// Timeout for flushing the connection on close.
 const CLOSE_TIME: Duration = Duration::from_secs(10);
-/// The pause before a look at whether a slow connection has room again.
+/// Polling interval while the connection is congested.
 const CONGESTION_TIME: Duration = Duration::from_millis(20);
-/// The number of messages of the cluster's services that may wait.
+/// Maximum number of queued messages from the cluster's services.
 const WAITING_MAX: usize = 64;
 
-/// What a connection is used for.
+/// A command for the connection task.
 pub(super) enum Order {
-    /// Call an agent. These values must not appear in what is reported.
+    /// Call an agent. The `hidden` values are masked in the result.
     Run { run: RunId, operation: Box<Operation>, hidden: Vec<String> },
-    /// Answer when the remote node has given a sign of life.
+    /// Reply once the remote node has answered a liveness check.
     Check(oneshot::Sender<()>),
-    /// Another cluster node connects next, and takes over everything.
+    /// Another cluster node is about to take over the connection.
     ExpectTakeover,
-    /// End the connection, then answer.
+    /// Close the connection, then reply.
     Close(oneshot::Sender<()>),
 }
 
-/// What a reply is for.
+/// The request that an outstanding reply belongs to.
 enum Awaited {
     Nothing,
     Check(oneshot::Sender<()>),
@@ -66,16 +66,16 @@ struct Run {
 pub(super) struct Link {
     node: String,
     connection: Connection,
-    /// What the remote node knows this client by.
+    /// The client token assigned by the remote node.
     token: String,
-    /// Whether the remote node asks to begin in standby; `None` to leave that as it is.
+    /// Whether the remote node requests to start in standby; `None` keeps its previous state.
     pub(super) start_standby: Option<bool>,
     requests: u32,
     awaited: BTreeMap<u32, Awaited>,
     runs: BTreeMap<RunId, Run>,
-    /// The agents that the remote node knows the resources to have.
+    /// The agent registered on the remote node for each resource.
     registered: BTreeMap<String, Agent>,
-    /// Agents that have been asked for their metadata, and those that have yet to answer.
+    /// Agents whose metadata was requested, and those whose request is still in flight.
     described: BTreeSet<Agent>,
     describing: BTreeSet<Agent>,
     /// Whether another cluster node may connect, and whether it has.
@@ -85,8 +85,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Connects and registers. `stage` is told what has been achieved, for the case that nothing more
-    /// happens.
+    /// Connects and registers. `stage` records the progress, for the error message on a timeout.
     pub(super) async fn connect(
         node: &str,
         server: &str,
@@ -159,7 +158,7 @@ impl Link {
         let (outbound, mut messages) = mpsc::channel(WAITING_MAX);
         let mut tools = Tools::new(&self.node, desk, outbound);
         let failure = loop {
-            // What tools have asked for waits, so that the connection can give signs of life.
+            // Backpressure: hold back responses to tools, so that liveness checks still get through.
             let is_congested = self.connection.is_congested();
             let done = tokio::select! {
                 () = sleep(CONGESTION_TIME), if is_congested => Ok(()),
@@ -171,12 +170,12 @@ impl Link {
                     Some(Order::Close(closed)) => {
                         let _ = timeout(CLOSE_TIME, self.connection.close()).await;
                         state.send_replace(State::Closed);
-                        // Nobody may be waiting any more.
+                        // The receiver may be gone.
                         let _ = closed.send(());
                         return;
                     }
                     Some(order) => self.carry_out(order),
-                    // A later connection has taken its place.
+                    // A newer connection has replaced this one.
                     None => return,
                 },
                 Some(message) = messages.recv(), if !is_congested => {
@@ -191,7 +190,7 @@ impl Link {
             state.send_replace(State::Closed);
             return;
         }
-        // What is still among the orders was given before the node learns of the loss.
+        // Any commands still queued were issued before the node learned of the disconnect.
         orders.close();
         let (node, reason) = (self.node.clone(), failure.to_string());
         warn!("the connection to the remote node {node} is lost: {reason}");
@@ -203,7 +202,7 @@ impl Link {
     }
 
     fn request(&mut self, command: Command, awaited: Awaited) -> Result<(), Failure> {
-        // Only the numbers of requests under way have to be different.
+        // Ids only need to be unique among in-flight requests.
         self.requests = self.requests % (i32::MAX as u32) + 1;
         let request = Request { id: self.requests, token: self.token.clone(), command };
         self.connection.send(&request.to_xml())?;
@@ -234,7 +233,7 @@ impl Link {
         let agent = operation.agent.clone();
         if agent.class == "ocf" && self.described.insert(agent.clone()) {
             self.describing.insert(agent.clone());
-            // A resource of its own, so that the operation need not wait.
+            // Use a separate resource, so that the operation is not queued behind this call.
             let execution = Execution {
                 resource: format!("meta-data.{agent}"),
                 action: "meta-data".to_owned(),
@@ -281,7 +280,7 @@ impl Link {
     ) -> Result<(), Failure> {
         let answer = match Answer::parse(message) {
             Ok(answer) => answer,
-            // It may be a tool's: the node must not be fenced for that.
+            // The message may come from a tool, and must not get the node fenced.
             Err(error) => {
                 warn!("a message of the remote node {} is ignored: {error}", self.node);
                 return Ok(());
@@ -289,7 +288,7 @@ impl Link {
         };
         match answer {
             Answer::Reply(reply) => self.replied(&reply, sender).await,
-            // The other node is told from now on.
+            // After a takeover, results go to the other node.
             Answer::Notice(Notice::Finished(_)) if self.takeover.1 => {}
             Answer::Notice(Notice::Finished(finished)) => self.finished(*finished, sender).await,
             Answer::Notice(Notice::NewClient) if self.takeover.0 => self.takeover.1 = true,
@@ -314,7 +313,7 @@ impl Link {
         let refused = reply.result < 0;
         match self.awaited.remove(&reply.to) {
             Some(Awaited::Check(answer)) => {
-                // Nobody may be waiting any more.
+                // The receiver may be gone.
                 let _ = answer.send(());
             }
             Some(Awaited::Run(run)) if refused => {
@@ -337,7 +336,7 @@ impl Link {
                 let agent = agent.clone();
                 sender.send(Incoming::Node(Input::RemoteMetadata { node, agent, text })).await;
             } else {
-                // It may be installed, or fixed, later.
+                // The agent may be installed or fixed later.
                 self.described.remove(&agent);
             }
             self.is_described(&agent, sender).await;
@@ -347,7 +346,7 @@ impl Link {
         self.ended(run, outcome(finished), sender).await;
     }
 
-    /// Sends the result, if nothing has to come before it.
+    /// Sends the result, unless it must wait for the agent's metadata.
     async fn ended(&mut self, id: RunId, outcome: Outcome, sender: &queue::Sender) {
         let Some(run) = self.runs.get_mut(&id) else { return };
         run.outcome = Some(outcome);
@@ -377,15 +376,14 @@ impl Link {
     }
 }
 
-/// As much as is kept of what an agent on this node prints.
+/// Truncates output to the same limit as for local agents.
 fn kept(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(OUTPUT_MAX));
     text
 }
 
 fn outcome(finished: Finished) -> Outcome {
-    // The numbers are those of `op-status`; 3 is an agent that does not support the action, which its
-    // exit code says as well.
+    // These are `op-status` values. 3 means an unsupported action, which the exit code also indicates.
     let status = match finished.status {
         0 | 3 => Status::Done,
         1 => Status::Cancelled,

@@ -75,7 +75,7 @@ async fn remote_node(access: Access) -> (u16, JoinHandle<()>) {
             };
             let reply = Reply { to: request.id, call: 1, result: 0, body };
             connection.send(&Answer::Reply(reply).to_xml()).unwrap();
-            // What means nothing is ignored.
+            // A malformed message is ignored.
             connection.send("<a").unwrap();
             let Command::Execute(operation) = request.command else { continue };
             if operation.action == "stop" {
@@ -147,7 +147,7 @@ async fn a_lost_connection_is_told_once_and_then_everything_fails_with_the_reaso
     assert!(outcome.reason.contains("the connection to far is lost"), "{outcome:?}");
 }
 
-/// A remote node that answers the registration with this version and this state to begin in, and nothing else.
+/// A remote node that answers only the registration, with this version and start state.
 async fn registers(
     stream: TcpStream,
     access: Access,
@@ -164,7 +164,7 @@ async fn registers(
     let _ = connection.next().await;
 }
 
-/// Versions with the same first number work together.
+/// Versions with the same major number are compatible.
 #[tokio::test]
 async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_moves() {
     let folder = tempfile::tempdir().unwrap();
@@ -187,7 +187,7 @@ async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_
     assert!(matches!(told, Input::RemoteStartState { node, standby: true } if node == "far"));
 }
 
-/// What a start says if the peer does this with the connection.
+/// Returns the failure of a start against a peer that handles the connection this way.
 async fn refusal<F: Future<Output = ()> + Send + 'static>(
     nodes: &RemoteNodes,
     peer: impl FnOnce(TcpStream) -> F + Send + 'static,

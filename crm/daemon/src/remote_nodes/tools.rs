@@ -1,9 +1,8 @@
-//! What tools and agents on a remote node ask the cluster.
+//! Serves requests from tools and agents on a remote node.
 //!
-//! Each of them has a session with one of the services that Pacemaker's daemons offer. Its requests
-//! become those of our own protocol, and are answered like those of a tool on this node. Access rules know
-//! a remote node by its name, whoever runs the tool, as with Pacemaker: its administrator is not that of the
-//! cluster.
+//! Each has a session with one of Pacemaker's services. Its requests are translated to our own protocol and
+//! handled like those of a local tool. As in Pacemaker, ACLs identify the client by the remote node's name,
+//! regardless of the user running the tool: the node's administrator is not a cluster administrator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +22,11 @@ use tracing::{info, warn};
 use crate::clock::wall;
 use crate::ipc::Desk;
 
-/// Sessions of a remote node at the same time, and requests of each that wait for their answers.
+/// Limits on concurrent sessions per remote node, and on outstanding requests per session.
 const SESSIONS_MAX: usize = 256;
 const REQUESTS_MAX: usize = 16;
-/// How many requests of a remote node are answered at a time. To the daemon all its tools are one user, of
-/// whom no more questions may wait.
+/// Maximum number of concurrent requests per remote node. The daemon treats all its tools as one user, and
+/// this matches the per-user queue limit.
 const TURNS: usize = 16;
 
 pub(super) struct Tools {
@@ -36,13 +35,13 @@ pub(super) struct Tools {
     outbound: mpsc::Sender<Proxied>,
     turns: Arc<Semaphore>,
     sessions: BTreeMap<String, Session>,
-    /// What is done for the remote node itself.
+    /// Background tasks for the remote node itself.
     errands: JoinSet<()>,
 }
 
 struct Session {
     service: String,
-    /// End with the session.
+    /// Aborted when the session ends.
     requests: JoinSet<()>,
 }
 
@@ -53,7 +52,7 @@ impl Tools {
         Tools { node: node.to_owned(), desk, outbound, turns, sessions, errands }
     }
 
-    /// Takes a message of the remote node. The answers are sent to the connection's task.
+    /// Handles a message from the remote node. Replies are sent to the connection task.
     pub(super) fn receive(&mut self, message: Proxied) {
         while self.errands.try_join_next().is_some() {}
         match message {
@@ -120,7 +119,7 @@ impl Tools {
         self.errands.spawn(hangs_up);
     }
 
-    /// Has the node's resources stopped, and then the connection.
+    /// Requests that the node's resources be stopped, and then its connection.
     fn shut_down(&mut self) {
         info!("remote node {} is shutting down: stopping its resources", self.node);
         let (desk, outbound, node) =
@@ -139,13 +138,13 @@ impl Tools {
                     Proxied::ShutdownNack
                 }
             };
-            // If the connection has ended, nobody waits for it.
+            // Ignore the error if the connection has ended.
             let _ = outbound.send(answer).await;
         });
     }
 }
 
-/// Who has sent a request, and waits for its answer.
+/// The sender of an outstanding request.
 struct Caller {
     node: String,
     desk: Arc<Desk>,
@@ -172,7 +171,7 @@ impl Caller {
     async fn respond(&self, message: Doc) {
         if self.wants_response {
             let (session, id) = (self.session.clone(), self.id);
-            // If the connection has ended, nobody waits for it.
+            // Ignore the error if the connection has ended.
             let _ = self.outbound.send(Proxied::Response { session, id, message }).await;
         }
     }
@@ -192,7 +191,7 @@ impl Caller {
         first(&self.desk, self.user(&request), self.client.clone(), request).await
     }
 
-    /// Whose permissions apply. Agents need the attributes of their own node.
+    /// The user whose permissions apply. Agents need access to the attributes of their own node.
     fn user(&self, request: &Request) -> &str {
         let is_own = match request {
             Request::UpdateAttributes(updates) => updates.iter().all(|u| u.node == self.node),
@@ -283,7 +282,7 @@ impl Caller {
         };
         let result = match response {
             Response::Cib(found) => {
-                // What the cluster writes can be read.
+                // The cluster's own output is always parseable.
                 Ok(found.and_then(|text| Doc::parse(&text).ok()))
             }
             Response::Failed { code, .. } => {
@@ -308,7 +307,7 @@ impl Caller {
                 let token = self.session.clone();
                 return self.respond(fencer::Answer::Registered { token }.to_doc()).await;
             }
-            // That the connection has ended, tools notice themselves.
+            // Tools detect a disconnect themselves.
             Ok(Asked::Notify { is_on, kind }) if !is_on || kind == "st_notify_disconnect" => {
                 return self.respond(acknowledgement(exit::OK)).await;
             }
@@ -316,7 +315,7 @@ impl Caller {
                 let reason = format!("remote nodes cannot subscribe to fencing events ({kind})");
                 return self.refuse(exit::USAGE, &reason).await;
             }
-            // This is how a tool begins that has a node fenced.
+            // A tool sends this before it requests fencing.
             Ok(Asked::Notify { .. }) | Err(_) => {
                 return self.hang_up("remote nodes only see and clear the fencing history").await;
             }
@@ -337,7 +336,7 @@ impl Caller {
         self.respond(fencer::Answer::History { call, entries }.to_doc()).await;
     }
 
-    /// Disconnects a tool that would wait for an event in vain.
+    /// Disconnects a tool that would otherwise wait forever for an event.
     async fn hang_up(&self, reason: &str) {
         info!("{} is disconnected: {reason}", self.client);
         let session = self.session.clone();
@@ -357,7 +356,7 @@ impl Caller {
         let Response::Info(info) = self.ask(Request::Info).await else { return };
         let (from, answer) = match request.command {
             controller::Command::Ping { node } => {
-                // Without an answer of that node, the tool times out.
+                // If that node does not reply, the tool times out.
                 let Some(node) = node.or(info.dc) else { return };
                 let ping = Request::Ping { node, timeout_ms: crm_api::Pong::WAIT_MAX_MS };
                 let Response::Pong(pong) = self.ask(ping).await else { return };
@@ -386,7 +385,7 @@ impl Caller {
                 let has_quorum = info.quorate;
                 let is_here = name.as_ref().map_or(id == 0, |name| *name == self.node);
                 let node = match info.nodes.iter().find(is_wanted) {
-                    // Remote nodes are asked for by those that run there, who do not know the name.
+                    // Tools on a remote node query their own node without knowing its name.
                     _ if is_here => {
                         Member { id: 0, name: self.node.clone(), state: "member".to_owned() }
                     }
@@ -405,7 +404,7 @@ impl Caller {
             Ok(request) => own::from_node(request, &self.node),
             Err(error) => Err(Response::Failed { code: 76, reason: error.to_string() }),
         };
-        // The operations that a tool waits for may need turns for their own requests.
+        // Release the permit: the operations being waited for may need permits for their own requests.
         let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. } | Request::Ping { .. })))
             .then_some(turn);
         let mut answers = match request {
@@ -425,7 +424,7 @@ impl Caller {
                 true => self.respond(frame).await,
                 false => self.tell(frame).await,
             }
-            // Those who subscribe hear on.
+            // Subscribers keep receiving events without holding a permit.
             drop(turn.take());
         }
     }
@@ -439,7 +438,7 @@ fn frame_of(response: Response) -> Doc {
     own::wrap(&crm_ipc::encode(&response).unwrap_or_else(too_large))
 }
 
-/// Asks the cluster, and waits for the answer.
+/// Submits a request and waits for the first response.
 async fn first(desk: &Desk, user: &str, client: String, request: Request) -> Response {
     let gone = || Response::Failed {
         code: exit::DISCONNECT,

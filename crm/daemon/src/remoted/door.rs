@@ -1,4 +1,4 @@
-//! The port on which clusters connect to a remote node.
+//! The listener on which clusters connect to a remote node.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -17,30 +17,30 @@ use tracing::{debug, info, warn};
 
 use crate::tasks;
 
-/// How many messages may wait on the way from and to a cluster.
+/// Capacity of the message queues from and to a cluster.
 pub(super) const WAITING_MAX: usize = 1024;
 /// The largest message; a tool may ask for the whole CIB.
 const MESSAGE_MAX: u32 = 256 << 20;
-/// How long a peer may take to prove that it knows the key. It is Pacemaker's limit.
+/// Timeout of the TLS handshake; the same as in Pacemaker.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// How many may be about to do so.
+/// Maximum number of concurrent handshakes.
 const STRANGERS_MAX: usize = 16;
-/// The pause after an error of the system, such as too many open files.
+/// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long the last messages to a cluster may take.
+/// Timeout for flushing a connection on close.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Messages to a cluster. The connection is closed when it is dropped.
 pub(super) type Outbox = mpsc::Sender<String>;
 
-/// What clusters do.
+/// Events from cluster connections.
 pub(super) enum FromCluster {
     Connected(Connection, Outbox),
     Received(Connection, Box<Request>),
     Ended(Connection),
 }
 
-/// The open port. It is closed when this is dropped; connections go on.
+/// The listener. Dropping it closes the port; established connections stay open.
 pub(super) struct Door(JoinHandle<()>);
 
 impl Drop for Door {
@@ -68,7 +68,7 @@ async fn listen(address: Option<&str>, port: u16) -> anyhow::Result<TcpListener>
             .await
             .with_context(|| format!("PCMK_remote_address: cannot resolve {name}"))?
             .collect(),
-        // Where there is IPv6, its socket accepts IPv4 as well.
+        // An IPv6 socket also accepts IPv4.
         None => [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)]
             .map(|ip| SocketAddr::new(ip, port))
             .to_vec(),
@@ -102,7 +102,7 @@ async fn receive(listener: TcpListener, access: Access, events: mpsc::Sender<Fro
             continue;
         };
         strangers.retain(|(_, stranger)| !stranger.is_finished());
-        // A host displaces its own connections first, so that it cannot keep the cluster out.
+        // A host evicts its own pending connections first, so that it cannot lock the cluster out.
         if strangers.len() >= STRANGERS_MAX {
             let own = strangers.iter().position(|(ip, _)| *ip == from.ip());
             if let Some((_, oldest)) = strangers.remove(own.unwrap_or(0)) {
@@ -126,7 +126,7 @@ async fn admit(stream: TcpStream, from: SocketAddr, access: Access) -> Option<cr
         timeout(HANDSHAKE_TIME, crm_tls::Connection::accept(stream, access, MESSAGE_MAX));
     match accepted.await {
         Ok(Ok(connection)) => return Some(connection),
-        // So do programs that only look whether the port is open.
+        // Port checks also connect and close immediately.
         Ok(Err(Failure::Closed)) => debug!("{} has connected and left", from.ip()),
         Ok(Err(failure)) => warn!("a connection from {} is refused: {failure}", from.ip()),
         Err(_) => warn!(
@@ -155,7 +155,7 @@ async fn serve(
                         let event = FromCluster::Received(number, Box::new(request));
                         let _ = events.send(event).await;
                     }
-                    // It gets no reply. To disconnect would only have it connect again.
+                    // Send no reply. Disconnecting would only make the cluster reconnect.
                     Err(error) => warn!("a message from {} is ignored: {error}", from.ip()),
                 },
                 Err(failure) => break failure,

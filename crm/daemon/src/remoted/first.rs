@@ -1,5 +1,5 @@
-//! The duties of a container's process 1: the kernel makes it the parent of all processes that lose
-//! theirs, and does not let signals end it.
+//! Minimal init for running as PID 1 in a container: the kernel reparents orphans to that process, and does
+//! not apply default signal actions to it.
 
 use std::convert::Infallible;
 
@@ -8,15 +8,15 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork};
 
-/// What the first process passes on to the daemon.
+/// Signals that PID 1 forwards to the daemon.
 const SIGNALS: [Signal; 5] =
     [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2];
 
-/// If this is process 1, it starts another process, in which this function returns, and ends with it.
-/// Call it before there is any other thread.
+/// If this is PID 1, forks: this function returns in the child, and the parent exits when the child does.
+/// Call it before starting any thread.
 ///
 /// # Errors
-/// If there can be no other process.
+/// If the fork fails.
 pub fn leave_first_place() -> anyhow::Result<()> {
     if std::process::id() != 1 {
         return Ok(());
@@ -38,13 +38,13 @@ fn look_after(daemon: Pid, signals: &SigSet) -> nix::Result<Infallible> {
     loop {
         match signals.wait()? {
             Signal::SIGCHLD => reap(daemon),
-            // It may have ended just now.
+            // The daemon may have just exited.
             signal => _ = kill(daemon, signal),
         }
     }
 }
 
-/// Several children may have ended for one signal.
+/// One signal may stand for several exited children.
 fn reap(daemon: Pid) {
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {

@@ -1,9 +1,9 @@
-//! Keeps a remote node's daemon small: there may be hundreds on a machine, in containers.
+//! Minimizes the remote daemon's resident memory: a machine may run hundreds of them in containers.
 
 use std::fs;
 
-/// Gives back the pages of the program and its libraries that were needed for a moment, such as a
-/// start. They are read from the file again when they are needed again.
+/// Releases pages of the program and its libraries that were needed only briefly, such as during startup.
+/// They are paged in again on demand.
 pub(super) fn give_back() {
     let Ok(maps) = fs::read_to_string("/proc/self/maps") else { return };
     for (start, end) in unwritten(&maps) {
@@ -14,8 +14,8 @@ pub(super) fn give_back() {
     }
 }
 
-/// The code of each mapped file, and what is mapped before it. What comes after it, the linker has
-/// filled in, even where it cannot be written to any more.
+/// The code segment of each mapped file, and the mapping before it. Later mappings hold relocations written
+/// by the linker, even where they are now read-only.
 fn unwritten(maps: &str) -> Vec<(usize, usize)> {
     let (mut found, mut before) = (Vec::new(), None);
     for line in maps.lines() {
@@ -34,7 +34,7 @@ fn unwritten(maps: &str) -> Vec<(usize, usize)> {
                 found.extend(before.take().filter(|(known, _)| *known == file).map(|(_, r)| r));
                 found.push(range);
             }
-            // The first mapping of a file has its beginning.
+            // The first mapping of a file is at offset 0.
             Some("r--p") if line.split_ascii_whitespace().nth(2) == Some("00000000") => {
                 before = Some((file, range));
             }

@@ -1,7 +1,7 @@
-//! Tools on a remote node: their requests travel to the cluster node that is connected.
+//! Proxies the requests of tools on a remote node to the connection host.
 //!
-//! Each question is a session of its own. A Systole cluster gets the tools' own frames; a Pacemaker
-//! cluster is asked with its own messages ([`crm_remote::inquiry`]).
+//! Each request uses its own session. A Systole cluster receives the tools' own frames; a Pacemaker cluster
+//! receives Pacemaker's messages ([`crm_remote::inquiry`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use tokio::sync::mpsc;
 
 use crate::ipc::ClientRequest;
 
-/// How many questions may be open.
+/// Maximum number of in-flight requests.
 const OPEN_MAX: usize = 1000;
 /// The largest request. It is sent as hexadecimal digits, in a message of 32 MiB at most.
 const FRAME_MAX: usize = 15 << 20;
-/// How much longer than the tool itself the daemon waits for an answer.
+/// Grace period beyond the tool's own timeout.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The open questions, by session.
+/// The in-flight requests, by session.
 pub(super) struct Tools {
     prefix: String,
     count: u64,
     open: BTreeMap<String, Question>,
-    /// The name of this node, as Pacemaker has told it.
+    /// The name of this node, as reported by Pacemaker.
     node: Option<String>,
 }
 
@@ -38,12 +38,12 @@ struct Question {
     way: Way,
 }
 
-/// Who has asked.
+/// The requesting tool.
 struct Tool {
     client: String,
     user: String,
     answer: mpsc::Sender<Response>,
-    /// `None` as long as the tool listens.
+    /// The deadline; `None` for a subscriber.
     until: Option<Instant>,
 }
 
@@ -52,7 +52,7 @@ enum Way {
     Inquiry(Box<Inquiry>),
 }
 
-/// The tool may have hung up.
+/// Ignores errors: the tool may have disconnected.
 pub(super) fn reply(answer: &mpsc::Sender<Response>, response: Response) {
     let _ = answer.try_send(response);
 }
@@ -62,12 +62,12 @@ fn failed(code: i32, reason: &str) -> Response {
 }
 
 impl Tools {
-    /// `prefix` begins the names of all sessions.
+    /// `prefix` is prepended to all session names.
     pub(super) fn new(prefix: &str) -> Tools {
         Tools { prefix: prefix.to_owned(), count: 0, open: BTreeMap::new(), node: None }
     }
 
-    /// Takes a request. `node` is the name of this node, if it is known. Returns what to send.
+    /// Handles a request and returns the messages to send. `node` is the name of this node, if known.
     pub(super) fn ask(
         &mut self,
         now: Instant,
@@ -106,7 +106,7 @@ impl Tools {
         self.go_on(tool, Box::new(inquiry), step)
     }
 
-    /// Takes a message for a tool. Returns what to send.
+    /// Handles a message for a tool and returns the messages to send.
     pub(super) fn receive(&mut self, proxied: Proxied) -> Vec<Proxied> {
         let (session, message) = match proxied {
             Proxied::Response { session, message, .. } | Proxied::Event { session, message } => {
@@ -122,7 +122,7 @@ impl Tools {
             }
             _ => return Vec::new(),
         };
-        // The answer to a question that was given up.
+        // Ignore the reply to an abandoned request.
         let Some(Question { tool, way }) = self.open.remove(&session) else { return Vec::new() };
         let mut messages = Vec::new();
         match way {
@@ -151,7 +151,7 @@ impl Tools {
         messages
     }
 
-    /// Another cluster node serves this node now, or none.
+    /// Handles a change or loss of the connection host.
     pub(super) fn server_changed(&mut self) {
         self.node = None;
         for question in std::mem::take(&mut self.open).into_values() {
@@ -161,7 +161,7 @@ impl Tools {
         }
     }
 
-    /// Gives up questions that take too long, or whose tools have gone.
+    /// Abandons requests that have timed out, or whose tools have disconnected.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<Proxied> {
         let is_over = |_: &String, question: &mut Question| {
             let Tool { answer, until, .. } = &question.tool;

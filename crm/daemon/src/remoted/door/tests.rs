@@ -5,7 +5,7 @@ use tokio::net::TcpSocket;
 
 use super::*;
 
-/// What strangers say: nothing, another protocol, half of a TLS handshake, and nonsense.
+/// Input from unknown peers: nothing, another protocol, a partial TLS handshake, and garbage.
 const NOISE: [&[u8]; 4] = [b"", b"GET / HTTP/1.1\r\n\r\n", &[0x16, 3, 1, 0x40, 0, 1], &[0; 100]];
 
 /// Many connections from another host, which stay open.
@@ -15,7 +15,7 @@ async fn crowd(door: SocketAddr) -> Vec<TcpStream> {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
         let mut stranger = socket.connect(door).await.unwrap();
-        // It may have been shut out already.
+        // The connection may have been evicted already.
         let _ = stranger.write_all(noise).await;
         crowd.push(stranger);
     }
@@ -41,7 +41,7 @@ async fn noise_at_the_port_keeps_no_cluster_out() {
     let _meanwhile = crowd(address).await;
     let mut cluster = crm_tls::Connection::connect(stream, access, MESSAGE_MAX).await.unwrap();
 
-    // Nor does a message that means nothing end the connection.
+    // A malformed message does not end the connection either.
     cluster.send("<a").unwrap();
     let (client, protocol) = ("cluster".to_owned(), "1.1".to_owned());
     let command = Command::Register { client, protocol, serves_tools: true };
