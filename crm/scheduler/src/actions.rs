@@ -1,4 +1,4 @@
-//! Which actions each kind of resource needs.
+//! Schedules the actions for each kind of resource.
 
 mod fencing;
 mod instances;
@@ -16,11 +16,10 @@ use crate::assignment::Assigned;
 use crate::base::{DigestMatch, OrderFlags, RscFlags, RscIx, builds_on, task};
 use crate::status::Count;
 
-/// Why a resource without a node is stopped, in Pacemaker's words: they leave open why it has none.
+/// Pacemaker's stop reason for a resource without a node. It does not specify why there is none.
 pub(crate) const NO_NODE: &str = "node availability";
 
-/// All actions that lead from the current state to the assigned one. The orders between them are not
-/// applied yet.
+/// All actions that lead from the current state to the assigned one, before orderings are applied.
 pub(crate) struct Scheduled {
     assigned: Assigned,
     /// By clone.

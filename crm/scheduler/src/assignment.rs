@@ -21,7 +21,7 @@ use crate::base::{Node, RscFlags, builds_on};
 use crate::constraints::Constrained;
 use crate::status::Placement;
 
-/// What has been assigned to a node so far.
+/// The resources assigned to a node so far.
 #[derive(Debug)]
 pub(crate) struct Load {
     pub(crate) resources: i32,
@@ -34,7 +34,7 @@ pub(crate) struct Assigned {
     constrained: Constrained,
     /// Indexed by node.
     pub(crate) loads: Vec<Load>,
-    /// By the attribute that colocations compare.
+    /// Keyed by the attribute that colocations compare.
     values: FxHashMap<Str, Values>,
 }
 

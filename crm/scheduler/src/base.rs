@@ -1,5 +1,4 @@
-//! What the tables of the policy engine hold: nodes, resources and actions, which refer to each other
-//! by small numbers.
+//! The policy engine's core types: nodes, resources and actions, which refer to each other by index.
 
 mod action;
 mod names;
@@ -15,7 +14,7 @@ pub(crate) use resource::{Assignment, MultiplyActive, Replica, Rsc, RscFlags, Va
 pub(crate) use sort::{insert_sorted, merge_sort};
 pub(crate) use table::{Probe, Slot, Table};
 
-/// Lets a phase use the tables and functions of the one before it, which it owns.
+/// Gives a phase access to the tables and methods of the previous phase, which it owns.
 macro_rules! builds_on {
     ($phase:ty, $before:ident: $type:ty) => {
         impl std::ops::Deref for $phase {
@@ -35,15 +34,15 @@ macro_rules! builds_on {
 }
 pub(crate) use builds_on;
 
-/// Number of a node.
+/// Index of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeIx(pub u32);
 
-/// Number of a resource.
+/// Index of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RscIx(pub u32);
 
-/// Number of an action.
+/// Index of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActionIx(pub u32);
 

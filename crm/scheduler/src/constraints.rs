@@ -1,5 +1,5 @@
-//! What the configuration demands of a plan: configured constraints, what resources imply, and what
-//! has changed since operations were recorded.
+//! Constraints on a plan: configured ones, those implied by resources, and configuration changes since
+//! operations were recorded.
 
 mod changes;
 mod colocated;
@@ -24,7 +24,7 @@ pub(crate) use location::LocationCon;
 pub(crate) use orders::Ordering;
 pub(crate) use ticket::{RscTicket, Ticket};
 
-/// What an id in a constraint refers to.
+/// The target of an id in a constraint.
 pub(crate) enum Named {
     Rsc(RscIx),
     /// A tag or template, with the resources that it names.
@@ -37,17 +37,17 @@ pub(crate) enum Named {
 pub(crate) struct RscConstraints {
     /// Newest last.
     pub(crate) locations: Vec<usize>,
-    /// Colocations in which it is the dependent, by the priority of the primary.
+    /// Colocations in which the resource is the dependent, by the priority of the primary.
     pub(crate) this_with: Vec<usize>,
-    /// Colocations in which it is the primary, by the priority of the dependent.
+    /// Colocations in which the resource is the primary, by the priority of the dependent.
     pub(crate) with_this: Vec<usize>,
     pub(crate) tickets: Vec<RscTicket>,
 }
 
-/// What the configuration demands of a plan, on top of the current state.
+/// The current state plus the configuration's constraints.
 pub(crate) struct Constrained {
     status: Status,
-    /// Which resources are in [`Status::top`].
+    /// The set of resources in [`Status::top`].
     listed: FixedBitSet,
     /// Indexed by resource.
     by_rsc: Vec<RscConstraints>,
@@ -60,7 +60,7 @@ pub(crate) struct Constrained {
 builds_on!(Constrained, status: Status);
 
 impl Constrained {
-    /// All that a plan has to respect.
+    /// Applies all constraints that a plan must respect.
     pub(crate) fn new(status: Status) -> Constrained {
         let mut constrained = Constrained::unconstrained(status);
         constrained.apply_node_health();
@@ -73,7 +73,7 @@ impl Constrained {
         constrained
     }
 
-    /// Only the configured constraints: what status displays show.
+    /// Applies only the configured constraints, for status displays.
     pub(crate) fn configured(status: Status) -> Constrained {
         let mut constrained = Constrained::unconstrained(status);
         constrained.unpack_constraints();
@@ -94,7 +94,7 @@ impl Constrained {
             status,
             listed,
             by_rsc: vec![RscConstraints::default(); resources],
-            // About as much as will be needed: growing these costs as much as filling them.
+            // Preallocate: growing these vectors costs as much as filling them.
             locations: Vec::with_capacity(model.constraints.len()),
             colocs: Vec::new(),
             orderings: Vec::with_capacity(resources * 10),
@@ -102,7 +102,7 @@ impl Constrained {
         }
     }
 
-    /// The constraints on a resource itself, not on what it is a part of.
+    /// The constraints on a resource itself, excluding those on its ancestors.
     pub(crate) fn constraints_of(&self, rsc: RscIx) -> &RscConstraints {
         &self.by_rsc[rsc.0 as usize]
     }

@@ -1,10 +1,10 @@
-//! What speaks against a planned change: resources that it would interrupt, although that must not happen now.
+//! Disruption checks: finds resources that a planned change would interrupt although they are protected.
 //!
-//! Both reasons are in the CIB. The meta-attribute [`MIN_RUNNING`] says how many instances of a resource have to
-//! go on running, and a [`Hold`] that a resource must not be interrupted on a node for some time.
+//! Both kinds of protection are in the CIB. The meta-attribute [`MIN_RUNNING`] sets how many instances of a
+//! resource must keep running, and a [`Hold`] protects a resource on a node for a limited time.
 //!
-//! Only changes that people plan are judged by them. The policy engine does not look at either: resources are
-//! recovered, and lost nodes fenced, without delay.
+//! They apply only to changes by operators. The policy engine ignores both: resources are recovered, and lost
+//! nodes fenced, without delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,27 +18,25 @@ use crate::{PlanFlags, schedule_model};
 
 /// The meta-attribute with the number of instances that a planned change has to leave running.
 pub const MIN_RUNNING: &str = "disruption-min-running";
-/// The node attribute by which a resource is held begins like this, and ends with the resource's id.
+/// Prefix of the node attribute that holds a resource; the resource's id follows.
 pub const HOLD: &str = "hold-";
-/// The longest time for which a resource can be held, in seconds: a week.
+/// Maximum duration of a hold in seconds: one week.
 pub const HOLD_MAX_S: i64 = 7 * 86_400;
 
 /// A resource that must not be interrupted on a node for some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// The resource.
     pub resource: String,
-    /// The node.
     pub node: String,
-    /// When it ends.
+    /// Expiry time.
     pub until: Time,
-    /// Who wants it, and why.
+    /// The requester and the reason.
     pub reason: String,
 }
 
 impl Hold {
-    /// Reads the value of a node attribute, see [`Hold::value`]. Only a date with a time of day ends a hold at one
-    /// moment, and it must not last too long.
+    /// Parses the value of a node attribute; see [`Hold::value`]. The expiry must have both a date and a time
+    /// of day, and must not be too far in the future.
     fn read(resource: &str, node: &str, value: &str, now: Time) -> Option<Hold> {
         let (until, reason) = value.trim().split_once(' ').unwrap_or((value.trim(), ""));
         let is_moment = until.find('T').is_some_and(|at| at > 0);
@@ -56,12 +54,12 @@ impl Hold {
         format!("{HOLD}{}", self.resource)
     }
 
-    /// The value of the node attribute: when the hold ends, as in ISO 8601, and the reason.
+    /// The value of the node attribute: the expiry time in ISO 8601, and the reason.
     pub fn value(&self) -> String {
         format!("{} {}", self.until.text().replace(' ', "T"), self.reason)
     }
 
-    /// Until when and why, as a part of a sentence.
+    /// The expiry and the reason, as a sentence fragment.
     pub fn terms(&self) -> String {
         let reason = if self.reason.is_empty() { "no reason given" } else { &self.reason };
         format!("held until {} ({reason})", self.until)
@@ -74,26 +72,25 @@ impl fmt::Display for Hold {
     }
 }
 
-/// Why a change must not be made now.
+/// A reason to reject a change for now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Objection {
-    /// It would interrupt a resource that is held.
+    /// The change would interrupt a held resource.
     Held(Hold),
-    /// It would leave too few instances of a resource running.
+    /// The change would leave too few instances of a resource running.
     TooFew {
-        /// The resource.
         resource: String,
-        /// How many would go on running.
+        /// Number of instances that would keep running.
         left: usize,
-        /// How many have to.
+        /// Required number of instances.
         min: usize,
-        /// Whether there would be enough if all of them ran.
+        /// Whether there would be enough if all instances were running.
         may_pass: bool,
     },
 }
 
 impl Objection {
-    /// Whether it may pass without a change of the configuration, so that waiting can help.
+    /// Whether the objection can clear without a configuration change, so that waiting may help.
     pub fn may_pass(&self) -> bool {
         match self {
             Objection::Held(_) => true,
@@ -119,19 +116,19 @@ impl fmt::Display for Objection {
     }
 }
 
-/// Whether a CIB has anything that could speak against a change.
+/// Whether a CIB contains any disruption protection.
 pub fn is_guarded(cib: &Doc) -> bool {
     let mut names = cib.root().descendants().filter_map(|element| element.attr("name"));
     names.any(|name| name == MIN_RUNNING || name.starts_with(HOLD))
 }
 
-/// What speaks against the change from `before` to `after`. What the cluster interrupts in any case is not up to
-/// the change.
+/// The objections to the change from `before` to `after`. Interruptions that would happen anyway are not
+/// attributed to the change.
 pub fn objections(before: &Arc<Model>, after: &Arc<Model>, now: Time) -> Vec<Objection> {
     judge(before, interrupted(before, now), interrupted(after, now), now)
 }
 
-/// The holds that come too late: what they are about is already being interrupted.
+/// The holds whose resources are already being interrupted.
 pub fn too_late(model: &Arc<Model>, now: Time) -> Vec<Hold> {
     let found = judge(model, Interrupted::new(), interrupted(model, now), now);
     let held = found.into_iter().filter_map(|objection| match objection {
@@ -141,18 +138,18 @@ pub fn too_late(model: &Arc<Model>, now: Time) -> Vec<Hold> {
     held.collect()
 }
 
-/// A resource and all that it is a part of, the closest first.
+/// A resource and its ancestors, innermost first.
 fn around<'a>(view: &'a Overview, rsc: &'a RscView) -> impl Iterator<Item = &'a RscView> {
     std::iter::successors(Some(rsc), move |rsc| Some(&view.resources[rsc.parent?]))
 }
 
-/// The holds of exactly this resource, and not of what it is a part of.
+/// The holds on this resource itself, excluding those on its ancestors.
 pub fn holds(view: &Overview, rsc: &RscView, now: Time) -> Vec<Hold> {
     let nodes = places(view, rsc).into_iter().map(|ix| &view.nodes[ix]);
     nodes.filter_map(|node| hold(&rsc.def.id, node, now)).collect()
 }
 
-/// The nodes where any part of a resource is active, as indices; of a bundle, those of its containers.
+/// Indices of the nodes where any part of a resource is active; for a bundle, the nodes of its containers.
 pub fn places(view: &Overview, rsc: &RscView) -> BTreeSet<usize> {
     let containers: Vec<usize> = rsc.replicas.iter().map(|replica| replica.container).collect();
     let parts = if containers.is_empty() { &rsc.children } else { &containers };
@@ -162,7 +159,7 @@ pub fn places(view: &Overview, rsc: &RscView) -> BTreeSet<usize> {
     }
 }
 
-/// What looks like a hold and is none, each with the remedy.
+/// Lists invalid hold attributes, each with a suggested fix.
 pub fn unreadable(view: &Overview, now: Time) -> Vec<String> {
     let is_resource = |id: &str| view.resources.iter().any(|rsc| *rsc.def.id == *id);
     let mut found = Vec::new();
@@ -181,14 +178,14 @@ pub fn unreadable(view: &Overview, now: Time) -> Vec<String> {
     found
 }
 
-/// The hold of a resource on a node, if there is one now.
+/// The current hold of a resource on a node, if any.
 fn hold(id: &str, node: &NodeView, now: Time) -> Option<Hold> {
     let (_, value) = node.attrs.iter().find(|(name, _)| name.strip_prefix(HOLD) == Some(id))?;
     let hold = Hold::read(id, &node.name, value, now)?;
     (now.seconds < hold.until.seconds).then_some(hold)
 }
 
-/// How many instances a plan interrupts, by resource (without the number of an instance) and node.
+/// Number of instances that a plan interrupts, by resource (without instance number) and node.
 type Interrupted = BTreeMap<(String, String), usize>;
 
 fn interrupted(model: &Arc<Model>, now: Time) -> Interrupted {
@@ -202,7 +199,7 @@ fn interrupted(model: &Arc<Model>, now: Time) -> Interrupted {
     found
 }
 
-/// Takes one instance away, if there is one at this place.
+/// Decrements the count for this resource and node; returns whether there was an instance.
 fn take(from: &mut Interrupted, place: &(String, String)) -> bool {
     let Some(left) = from.get_mut(place).filter(|left| **left > 0) else { return false };
     *left -= 1;
@@ -212,19 +209,19 @@ fn take(from: &mut Interrupted, place: &(String, String)) -> bool {
 /// The instances of a resource.
 #[derive(Default)]
 struct Instances<'a> {
-    /// The outermost resource that they are a part of.
+    /// The top-level resource.
     whole: &'a str,
-    /// How many have to go on running.
+    /// Number that must keep running.
     min: usize,
-    /// How many there would be if all of them ran.
+    /// Number if all were running.
     all: usize,
-    /// How many run.
+    /// Number currently running.
     running: usize,
-    /// How many of these the change interrupts.
+    /// Number of running instances that the change interrupts.
     lost: usize,
 }
 
-/// What speaks against interrupting `then`; `anyway` is interrupted without the change as well.
+/// The objections to interrupting `then`; `anyway` is interrupted even without the change.
 fn judge(
     before: &Arc<Model>,
     mut anyway: Interrupted,
@@ -245,8 +242,8 @@ fn judge(
         for node in rsc.nodes.iter().map(|ix| &view.nodes[*ix]).filter(|node| node.online) {
             let place = (base_name(&rsc.id).to_owned(), node.name.to_string());
             let is_lost = take(&mut then, &place);
-            // What has failed is recovered, even if it is the change that allows that, such as the end of a
-            // maintenance.
+            // A failed resource is always recovered, even if the change enables that, as by ending
+            // maintenance mode.
             if take(&mut anyway, &place) || rsc.failed {
                 continue;
             }
@@ -254,7 +251,7 @@ fn judge(
                 let holds = around(&view, rsc).filter_map(|rsc| hold(&rsc.def.id, node, now));
                 holds.map(Objection::Held).for_each(&mut add);
             }
-            // A recurring monitor may be under way at any time.
+            // A recurring monitor may be in flight at any time.
             if rsc.pending.as_deref().is_none_or(|operation| operation == "monitor") {
                 running += 1;
                 lost += usize::from(is_lost);
@@ -278,8 +275,8 @@ fn judge(
     found
 }
 
-/// The id under which the instances of a resource are counted, if they are: the containers of a bundle are its
-/// instances. Fence devices and connections to remote nodes may move, as what they are for goes on.
+/// The id under which a resource's instances are counted, if any. The containers of a bundle are its
+/// instances. Fence devices and remote connections are exempt, because moving them interrupts no service.
 fn counted_as<'a>(view: &'a Overview, rsc: &'a RscView) -> Option<&'a str> {
     if rsc.def.class.as_deref() == Some("stonith") || rsc.def.is_remote_connection() {
         return None;
@@ -315,7 +312,7 @@ mod tests {
         let read = |value: &str| Hold::read("db", "a", value, now);
         assert_eq!(read(&hold.value()).as_ref(), Some(&hold));
         let long = Hold { until: now.plus(HOLD_MAX_S + 1), ..hold.clone() };
-        // The second one would be today, whenever that is.
+        // The second value has no date, so it would always mean today.
         for wrong in [&*long.value(), "T23:59:59Z backup", "2023-11-15 backup", "true", ""] {
             assert_eq!(read(wrong), None, "{wrong}");
         }

@@ -1,9 +1,9 @@
-//! Explains in sentences why a resource is, or is not, where it is.
+//! Explains the placement of a resource in plain sentences.
 //!
-//! Facts come from the tables of a finished plan: what added up to each score, what keeps a node
-//! or an action from being used. What decided is not guessed but tried out: each fact that could
-//! be changed is changed on a copy of the model, and the plan made again. A change that alters the
-//! answer is decisive, and the smallest one is the remedy.
+//! Facts come from the tables of a finished plan: the contributions to each score, and the conditions that
+//! block a node or an action. Decisive facts are found by experiment: each changeable fact is changed in a
+//! copy of the model, which is then planned again. A change that alters the result is decisive, and the
+//! smallest one is the remedy.
 
 mod actions;
 mod bans;
@@ -36,11 +36,11 @@ pub use text::action_lines;
 pub struct Explanation {
     /// The resource that was asked about.
     pub resource: String,
-    /// The node that was asked about, if one was.
+    /// The node that was asked about, if any.
     pub node: Option<String>,
     /// The answer in a sentence or two.
     pub verdict: String,
-    /// What prevents the resource as a whole from running or from being managed.
+    /// Causes that prevent the resource from running or being managed on any node.
     pub causes: Vec<String>,
     /// Reasons for and against each node (or the one that was asked about).
     pub nodes: Vec<NodeExplanation>,
@@ -48,31 +48,29 @@ pub struct Explanation {
     pub decisive: Vec<String>,
     /// Changes that would alter the answer, smallest first; each was verified by planning again.
     pub remedies: Vec<Remedy>,
-    /// The planned actions on the resource, and why.
+    /// The planned actions on the resource, with their reasons.
     pub actions: Vec<ActionReason>,
 }
 
 /// Reasons for and against one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeExplanation {
-    /// Its name.
     pub name: String,
     /// The total score, `None` if the resource may not run there at all.
     pub score: Option<String>,
     /// Whether the resource is active there.
     pub active: bool,
-    /// Whether it was chosen.
+    /// Whether the node was chosen.
     pub chosen: bool,
-    /// The parts of the score, and anything else that keeps the node from being used.
+    /// The score's components, and any other condition that excludes the node.
     pub reasons: Vec<Line>,
 }
 
 /// One reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Line {
-    /// What it contributes to the score, if anything.
+    /// The contribution to the score, if any.
     pub score: Option<String>,
-    /// The reason in words.
     pub text: String,
 }
 
@@ -90,7 +88,7 @@ pub struct Remedy {
 /// A step of a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// What to do, in words.
+    /// Description of the step.
     pub text: String,
     /// The command to run, if there is one.
     pub command: Option<String>,
@@ -99,16 +97,15 @@ pub struct Step {
 /// A planned action and its reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ActionReason {
-    /// Its key, as in the transition graph; of a clone's instance, with its number.
+    /// The action's key, as in the transition graph; includes the instance number for a clone instance.
     #[serde(skip)]
     pub key: String,
     /// The action and its resource.
     pub action: String,
-    /// The node it runs on.
     pub node: Option<String>,
-    /// Whether it can be carried out.
+    /// Whether the action is runnable.
     pub possible: bool,
-    /// Why it is planned, or why it cannot be carried out.
+    /// The reason why the action is planned, or why it is unrunnable.
     pub why: String,
 }
 
@@ -140,7 +137,7 @@ fn nearest(known: &Option<String>) -> String {
 /// Explains why a resource is where it is, or why it is (not) on `node`.
 ///
 /// # Errors
-/// If the CIB knows no such resource or node.
+/// If the CIB has no such resource or node.
 pub fn explain(
     model: &Arc<Model>,
     now: Time,
@@ -162,17 +159,17 @@ pub fn explain(
     Ok(Explainer { subject, asked }.explain(model, now))
 }
 
-/// What keeps a resource from running, or from being promoted.
+/// The conditions that prevent a resource from running or being promoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacles {
-    /// What concerns the resource as a whole.
+    /// Causes that apply on all nodes.
     pub causes: Vec<String>,
     /// Nodes, each with the strongest reason against it.
     pub nodes: Vec<(String, String)>,
 }
 
-/// What keeps each of these resources from running. This takes one plan, and [`explain`] many: nothing is
-/// tried out. Unknown names are not in the result.
+/// Finds the obstacles of each of these resources. Unlike [`explain`], this computes only one plan and tries
+/// no changes. Unknown names are omitted.
 pub fn obstacles<'a>(
     model: &Arc<Model>,
     now: Time,
@@ -184,7 +181,7 @@ pub fn obstacles<'a>(
     };
     let of = |id: &'a str| {
         let rsc = plan.find_rsc(id)?;
-        // The first one only says that none is promoted.
+        // Skip the first fact, which only states that no instance is promoted.
         let promotion = causes::of_promotion(&plan, rsc).into_iter().skip(1);
         let causes = causes::of(&plan, rsc).into_iter().chain(promotion).map(|fact| fact.text);
         let nodes = plan.node_order.iter().filter_map(|node| against(rsc, *node));
@@ -193,18 +190,18 @@ pub fn obstacles<'a>(
     resources.into_iter().filter_map(of).collect()
 }
 
-/// Every action of the plan that a running cluster would carry out for a CIB, and why it is there.
+/// Every action that a running cluster would execute for a CIB, with its reason.
 pub fn explain_plan(model: &Arc<Model>, now: Time) -> Vec<ActionReason> {
     let plan = planned(model.clone(), now);
     actions::of_plan(&plan)
 }
 
-/// As [`explain_plan`], for a plan that has been made.
+/// As [`explain_plan`], for an existing plan.
 pub fn reasons(plan: &Plan) -> Vec<ActionReason> {
     actions::of_plan(plan.ordered())
 }
 
-/// What becomes of a resource in a plan, and what prevents more; of a clone's instance, what becomes of the
+/// Describes a plan's outcome for a resource and what limits it; for a clone instance, the outcome for the
 /// clone. `None` if there is no such resource.
 pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
     let plan = plan.ordered();
@@ -219,8 +216,8 @@ pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
     })
 }
 
-/// What a plan changes, a line each. Pacemaker's words for it are in [`Plan::summary`]; here, a
-/// resource that is stopped because it has no node has the reason for that.
+/// The changes of a plan, one per line. Unlike Pacemaker's wording in [`Plan::summary`], this gives the
+/// reason why a stopped resource has no node.
 pub fn effects(plan: &Plan) -> Vec<String> {
     let ordered = plan.ordered();
     let changes = plan.summary().iter().map(|change| {
@@ -305,7 +302,7 @@ impl Explainer<'_> {
         explanation
     }
 
-    /// What would count as a different answer.
+    /// The outcome that counts as a different answer.
     fn goal(&self, promotion: &[Fact]) -> Goal {
         let (chosen, runs) = (self.subject.places(), self.subject.runs_on());
         match self.asked {
@@ -356,7 +353,7 @@ impl Explainer<'_> {
     }
 }
 
-/// The primitives that a resource is made of; of a bundle, its containers.
+/// The primitives that a resource consists of; for a bundle, its containers.
 fn primitives(plan: &Ordered, rsc: RscIx) -> Vec<RscIx> {
     let r = &plan[rsc];
     match r.variant {
@@ -376,12 +373,12 @@ fn by_name(plan: &Ordered, mut nodes: Vec<NodeIx>) -> Vec<NodeIx> {
     nodes
 }
 
-/// Where it is active now.
+/// The nodes where a resource is currently active.
 fn active(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
     collect(plan, rsc, |p| plan[p].active.clone())
 }
 
-/// Where it was assigned to, whether or not it can start there.
+/// The nodes that a resource was assigned to, whether or not it can start there.
 fn places(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
     collect(plan, rsc, |p| plan[p].assigned_node().into_iter().collect())
 }
@@ -399,7 +396,7 @@ fn names(plan: &Ordered, nodes: &[NodeIx]) -> String {
     }
 }
 
-/// Whether an action is in the plan, or would be if it were possible.
+/// Whether an action is in the plan, or would be if it were runnable.
 fn is_needed(plan: &Ordered, action: crate::base::ActionIx) -> bool {
     !plan[action].is(ActionFlags::OPTIONAL)
 }

@@ -30,7 +30,7 @@ impl ActionIx {
     }
 }
 
-/// The graph of all actions that have to be carried out.
+/// Creates the graph of all actions that must be executed.
 pub(crate) fn create(ordered: &mut Ordered, id: u32) -> Transition {
     let transition = empty(ordered, id);
     Graph { ordered, transition }.filled()
@@ -59,7 +59,7 @@ fn empty(ordered: &Ordered, id: u32) -> Transition {
     }
 }
 
-/// The graph while it is created.
+/// The graph under construction.
 struct Graph<'a> {
     ordered: &'a mut Ordered,
     transition: Transition,

@@ -1,21 +1,21 @@
 //! The policy engine: a pure function from a CIB and a time to a transition graph, with reasons.
 //!
-//! Planning has six phases. Each is a type that is made from the one before it, owns it, and adds
-//! what is known from then on:
+//! Planning has six phases. Each is a type that is built from the previous one, owns it, and adds its own
+//! results:
 //!
 //! | type | adds |
 //! |---|---|
-//! | `Status` | the current state, and the actions that it requires in any case |
-//! | `Constrained` | what the configuration demands: scores, colocations, orders |
+//! | `Status` | the current state, and the actions that it requires regardless of constraints |
+//! | `Constrained` | the configuration's constraints: scores, colocations, orderings |
 //! | `Assigned` | a node for each resource |
-//! | `Scheduled` | the actions that lead there |
-//! | `Ordered` | how these actions depend on each other |
+//! | `Scheduled` | the actions that realize the assignment |
+//! | `Ordered` | the dependencies between these actions |
 //! | [`Plan`] | the result as data |
 //!
-//! So a phase can use what earlier ones know and do, and nothing of a later one.
+//! A phase can therefore use the data and methods of earlier phases, but not of later ones.
 //!
-//! [`schedule`] runs all phases; [`overview()`](overview::overview) stops after the first ones, and
-//! is what status displays use. Both accept any CIB.
+//! [`schedule`] runs all phases; [`overview()`](overview::overview) stops after the first ones, and is used
+//! by status displays. Both accept any CIB.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Notes made while planning, on request, which show how the plan came about.
+//! Optional diagnostic notes that trace how a plan was computed.
 
 use cib_model::{Str, readable_score};
 
@@ -7,45 +7,34 @@ use cib_model::{Str, readable_score};
 pub enum Note {
     /// A score of a resource on a node, after one step of the assignment.
     Score {
-        /// The step.
         step: String,
-        /// The resource.
         resource: Str,
-        /// The node.
         node: Str,
-        /// The score.
         score: i32,
     },
     /// The score by which the instance to promote is chosen.
     Promotion {
-        /// The instance.
         resource: Str,
-        /// The node that it was assigned to.
+        /// The instance's assigned node.
         node: Option<Str>,
-        /// The score.
         score: i32,
     },
     /// The capacity of a node.
     Capacity {
         /// Before (`Original`) or after (`Remaining`) the assignment.
         when: &'static str,
-        /// The node.
         node: Str,
         /// Amounts by name.
         amounts: Vec<(Str, i32)>,
     },
     /// The capacity that a resource uses on its node.
     Utilization {
-        /// The step.
         step: &'static str,
-        /// The resource.
         resource: Str,
-        /// The node.
         node: Str,
         /// Amounts by name.
         amounts: Vec<(Str, i32)>,
     },
-    /// A remark.
     Remark(String),
 }
 

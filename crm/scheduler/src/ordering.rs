@@ -1,4 +1,4 @@
-//! Relates actions as the orders demand, then applies the relations until nothing changes.
+//! Resolves orderings to relations between actions, then applies the relations until a fixed point.
 
 mod blocked;
 mod inputs;
@@ -42,10 +42,10 @@ impl Ordered {
         ordered
     }
 
-    /// Resources whose migration cannot be completed, and that have to be stopped and started instead:
-    /// - those that have arrived on the target and cannot be taken over there, for want of quorum for
-    ///   example. They would remain there unnoticed once they are stopped on the source;
-    /// - those whose migration closes a cycle, as when what they depend on restarts on the target.
+    /// Resources whose migration cannot be completed, and that must be stopped and started instead:
+    /// - those that have arrived on the target but cannot complete the migration there, for example without
+    ///   quorum. They would remain there unnoticed once they are stopped on the source;
+    /// - those whose migration closes a cycle, as when a dependency restarts on the target.
     pub(crate) fn stuck_migrations(&self, transition: &Transition) -> Vec<RscIx> {
         if !self.config.under_way {
             return Vec::new();

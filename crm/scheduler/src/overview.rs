@@ -17,7 +17,7 @@ use crate::status::{PlanFlags, Status, Where};
 /// A cluster at one moment.
 #[derive(Clone, Debug)]
 pub struct Overview {
-    /// The CIB that it describes.
+    /// The underlying CIB model.
     model: Arc<Model>,
     /// Nodes, sorted by name.
     pub nodes: Vec<NodeView>,
@@ -47,11 +47,10 @@ pub struct Overview {
     pub in_maintenance: bool,
     /// Whether all resources are stopped by `stop-all-resources`.
     pub stop_all: bool,
-    /// Errors (true) and warnings about the configuration.
+    /// Configuration errors (true) and warnings.
     pub problems: Vec<(bool, String)>,
 }
 
-/// The kind of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeSort {
     /// A full member of the cluster.
@@ -62,116 +61,99 @@ pub enum NodeSort {
     Guest,
 }
 
-/// A node.
 #[derive(Clone, Debug)]
 pub struct NodeView {
-    /// Its id.
     pub id: Str,
-    /// Its name.
     pub name: Str,
-    /// Its kind.
     pub sort: NodeSort,
-    /// Whether it is up.
     pub online: bool,
-    /// Whether it is in standby.
     pub standby: bool,
-    /// Whether it is in standby because of a failure.
+    /// Whether the node is in standby because of a failure.
     pub fail_standby: bool,
-    /// Whether it is in maintenance.
     pub maintenance: bool,
-    /// Whether it is joining.
+    /// Whether the node is joining.
     pub pending: bool,
-    /// Whether it is to be fenced.
+    /// Whether the node must be fenced.
     pub unclean: bool,
-    /// Whether it is leaving.
+    /// Whether the node is shutting down.
     pub shutdown: bool,
-    /// Whether it is expected to be up.
     pub expected_up: bool,
-    /// Its health: below zero red, zero yellow, above zero green.
+    /// Negative for red, zero for yellow, positive for green.
     pub health: i32,
-    /// Its attributes, by name.
+    /// Node attributes, by name.
     pub attrs: Vec<(Str, Str)>,
-    /// The resources that are active on it, as indices.
+    /// Indices of the resources that are active on the node.
     pub running: Vec<usize>,
-    /// For guests: the resource that it runs in.
+    /// For a guest: the resource that it runs in.
     pub launcher: Option<usize>,
-    /// For guests: the node that it runs on.
+    /// For a guest: the node that it runs on.
     pub host: Option<usize>,
     /// Attributes set by ping resources, with their expected values.
     pub expected: Vec<(Str, i32)>,
 }
 
-/// A resource.
 #[derive(Clone, Debug)]
 pub struct RscView {
-    /// Its id; instances have a number at the end.
+    /// For an instance, the id ends with the instance number.
     pub id: Str,
-    /// Its id as displayed: without the number if instances are anonymous.
+    /// The displayed id: without the number for anonymous instances.
     pub shown_id: Str,
-    /// Its definition.
     pub def: Arc<ResourceDef>,
-    /// The resource that it is part of.
     pub parent: Option<usize>,
-    /// Its parts.
     pub children: Vec<usize>,
-    /// Its meta-attributes.
+    /// Meta-attributes.
     pub meta: Vec<(Str, Str)>,
-    /// Whether it is no longer configured.
+    /// Whether the resource is no longer configured.
     pub removed: bool,
-    /// Whether it is blocked by a failure.
+    /// Whether the resource is blocked by a failure.
     pub blocked: bool,
-    /// Whether it is in maintenance.
     pub maintenance: bool,
-    /// Whether the cluster may start and stop it.
+    /// Whether the cluster may start and stop the resource.
     pub managed: bool,
-    /// Whether it failed.
     pub failed: bool,
-    /// Whether one of its failures is ignored.
+    /// Whether one of the resource's failures is ignored.
     pub failure_ignored: bool,
-    /// Whether it can be promoted.
     pub promotable: bool,
-    /// Whether its instances are distinct (`globally-unique`).
+    /// Whether instances are distinct (`globally-unique`).
     pub unique: bool,
-    /// Whether the configuration stops it.
+    /// Whether the configuration stops the resource.
     pub disabled: bool,
-    /// Whether all of it is active.
+    /// Whether all parts are active.
     pub active: bool,
-    /// Whether any of it is active.
+    /// Whether any part is active.
     pub partly_active: bool,
-    /// Its role.
     pub role: Role,
-    /// The highest role of its parts.
+    /// The highest role of any part.
     pub state: Role,
-    /// Nodes where it is active.
+    /// Nodes where the resource is active.
     pub nodes: Vec<usize>,
-    /// The one node where all of it is active.
+    /// The node where all parts are active, if there is one.
     pub location: Option<usize>,
-    /// Its current node, one of several if it is active more than once, or else the node of its
-    /// pending operation.
+    /// The current node (one of several if multiply active), or else the node of the pending operation.
     pub current: Option<usize>,
     /// For clones: the maximum number of instances.
     pub clone_max: i32,
-    /// Its pending operation.
+    /// The pending operation.
     pub pending: Option<Str>,
-    /// When that began, in seconds since the epoch.
+    /// Start time of the pending operation, in seconds since the epoch.
     pub pending_since: Option<i64>,
-    /// The node that it is locked to.
+    /// The node that the resource is locked to.
     pub locked_to: Option<usize>,
-    /// Number of failures after which it is banned from a node.
+    /// Number of failures after which the resource is banned from a node.
     pub ban_after: i32,
-    /// Nodes where it may run or was probed.
+    /// Nodes where the resource may run or was probed.
     pub allowed: Vec<usize>,
     /// Exit status of a failed probe on any node.
     pub probe_anywhere: Option<i32>,
     /// Exit statuses of failed probes by node.
     pub probes: Vec<(usize, i32)>,
-    /// Its location constraints, as indices.
+    /// Indices of the resource's location constraints.
     pub locations: Vec<usize>,
-    /// Colocations in which it is the dependent, as indices.
+    /// Indices of the colocations in which the resource is the dependent.
     pub this_with: Vec<usize>,
-    /// Colocations in which it is the primary, as indices.
+    /// Indices of the colocations in which the resource is the primary.
     pub with_this: Vec<usize>,
-    /// Its id in the histories of nodes.
+    /// The resource's id in node histories.
     pub history_id: Option<Str>,
     /// For bundles: the replicas.
     pub replicas: Vec<ReplicaView>,
@@ -180,33 +162,29 @@ pub struct RscView {
 /// One replica of a bundle.
 #[derive(Clone, Debug)]
 pub struct ReplicaView {
-    /// Its number.
+    /// The replica number.
     pub offset: i32,
-    /// Its address.
     pub address: Option<Str>,
     /// The resource for the address.
     pub ip: Option<usize>,
     /// The resource inside the container.
     pub child: Option<usize>,
-    /// The container.
     pub container: usize,
-    /// The connection to it.
+    /// The connection resource for the container.
     pub remote: Option<usize>,
 }
 
 /// A recorded operation.
 #[derive(Clone, Debug)]
 pub struct OpView {
-    /// The node that recorded it.
+    /// The node that recorded the operation.
     pub node: usize,
-    /// The operation.
     pub op: HistoryOp,
 }
 
 /// The history of one node.
 #[derive(Clone, Debug)]
 pub struct NodeHistoryView {
-    /// The node.
     pub node: usize,
     /// Resources that are configured or known, in the order of the status.
     pub resources: Vec<RscHistoryView>,
@@ -217,13 +195,11 @@ pub struct NodeHistoryView {
 pub struct RscHistoryView {
     /// The id of the resource in the node's history.
     pub id: Str,
-    /// The resource.
     pub rsc: usize,
-    /// Its fail count there.
     pub fail_count: i32,
-    /// The time of the last failure, in seconds since 1970, 0 if never.
+    /// Time of the last failure in seconds since the epoch; 0 if never.
     pub last_failure: i64,
-    /// Its place in the model: indices of the node's state and of the entry there.
+    /// Position in the model: indices of the node state and of the entry in it.
     at: (usize, usize),
 }
 
@@ -232,13 +208,10 @@ pub struct RscHistoryView {
 pub struct BanView {
     /// The constraint's id.
     pub id: Str,
-    /// The resource.
     pub rsc: usize,
-    /// The node.
     pub node: usize,
-    /// The score.
     pub score: i32,
-    /// The role to which it applies; unknown for all.
+    /// The role to which the constraint applies; unknown means all roles.
     pub role: Role,
 }
 
@@ -249,7 +222,7 @@ pub struct LocationView {
     pub id: Str,
     /// Nodes with scores.
     pub nodes: Vec<(usize, i32)>,
-    /// The role to which it applies; unknown for all.
+    /// The role to which the constraint applies; unknown means all roles.
     pub role: Role,
 }
 
@@ -258,15 +231,12 @@ pub struct LocationView {
 pub struct ColocationView {
     /// The constraint's id.
     pub id: Str,
-    /// The resource that depends.
     pub dependent: usize,
-    /// The resource that it depends on.
     pub primary: usize,
-    /// The score.
     pub score: i32,
-    /// The role of the dependent to which it applies; unknown for all.
+    /// The dependent's role to which the constraint applies; unknown means all roles.
     pub dependent_role: Role,
-    /// The role that the other must have; unknown for any.
+    /// The role that the primary must have; unknown means any role.
     pub primary_role: Role,
     /// The node attribute that has to be the same.
     pub attr: Str,
@@ -339,7 +309,7 @@ impl Present {
     }
 }
 
-/// What the cluster cannot repair on its own, or has not repaired yet.
+/// The problems that the cluster cannot repair, or has not repaired yet.
 pub fn troubles(cib: &Arc<Doc>, now: Time) -> BTreeSet<Trouble> {
     let model = Arc::new(Model::from_doc(cib, now));
     let view = Present::new(model, now, PlanFlags::default()).overview();
@@ -379,7 +349,7 @@ fn is_given_up(view: &Overview, history: &RscHistoryView) -> bool {
     is_banned && is_wanted && !view.resources.iter().any(is_up)
 }
 
-/// Whether a clone should have a promoted instance and has none, although it runs and nothing is under way.
+/// Whether a running clone lacks a promoted instance that it should have, with no operation in flight.
 pub fn lacks_promoted(view: &Overview, rsc: &RscView) -> bool {
     fn is_busy(view: &Overview, rsc: &RscView) -> bool {
         rsc.pending.is_some()
@@ -490,7 +460,7 @@ impl Status {
         let health = self.config.health;
         let mut worst = 1;
         for (_, value) in self[node].attrs.iter().filter(|(n, _)| n.starts_with("#health")) {
-            // A colour counts as such, whatever score is configured for it.
+            // A colour is reported as such, regardless of the score configured for it.
             if eq_ci(value, "yellow") {
                 worst = 0;
                 continue;
@@ -511,7 +481,7 @@ fn rsc_view(status: &Status, ix: RscIx, order: &[NodeIx]) -> RscView {
     let place = |node: NodeIx| order.iter().position(|n| *n == node);
     let rsc = &status[ix];
     let at = |r: RscIx| r.0 as usize;
-    // With hundreds of nodes, looking up the place of each one would take longer than all the rest.
+    // With hundreds of nodes, looking up each node's position would dominate the cost.
     let places = |is_wanted: &dyn Fn(NodeIx) -> bool| -> Vec<usize> {
         (0..order.len()).filter(|place| is_wanted(order[*place])).collect()
     };
@@ -522,7 +492,7 @@ fn rsc_view(status: &Status, ix: RscIx, order: &[NodeIx]) -> RscView {
     let probe_on =
         |(place, node): (usize, &NodeIx)| Some((place, status.failed_probe(ix, Some(*node))?));
     let probe_anywhere = status.failed_probe(ix, None);
-    // Hardly any resource has one, and there may be millions of pairs of a resource and a node.
+    // Failed probes are rare, and there may be millions of resource-node pairs.
     let looked_at = if probe_anywhere.is_some() { order } else { &[] };
     let probes = looked_at.iter().enumerate().filter_map(probe_on).collect();
     let replica = |r: &Replica| ReplicaView {

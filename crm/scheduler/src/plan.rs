@@ -1,4 +1,4 @@
-//! The finished plan, and the ways to show it.
+//! The finished plan and its output formats.
 
 mod dot;
 mod summary;
@@ -16,15 +16,13 @@ pub use summary::Change;
 /// A problem with the configuration or state of the cluster that was found while planning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Whether it is an error, because of which something was ignored, or a warning.
+    /// True for an error, which caused something to be ignored; false for a warning.
     pub error: bool,
-    /// A description.
     pub text: String,
 }
 
-/// A plan.
 pub struct Plan {
-    /// The actions to carry out, and their order.
+    /// The actions to execute, and their order.
     pub transition: Transition,
     summary: Vec<Change>,
     ordered: Ordered,
@@ -32,7 +30,7 @@ pub struct Plan {
 
 impl Plan {
     pub(crate) fn new(mut ordered: Ordered, transition_id: u32) -> Plan {
-        // The summary comes first, as it gives a node to actions that do not have one yet.
+        // Build the summary first, because it assigns a node to actions that have none yet.
         let summary = Summary::new(&mut ordered).changes();
         let transition = graph::create(&mut ordered, transition_id);
         Plan { transition, summary, ordered }
@@ -51,12 +49,12 @@ impl Plan {
         self.transition
     }
 
-    /// Notes made while planning: remarks, and those that the flags ask for.
+    /// Notes made while planning: remarks, and those enabled by the flags.
     pub fn notes(&self) -> &[Note] {
         &self.ordered.notes
     }
 
-    /// Also looks for problems of operations that are configured and not part of the plan.
+    /// Also validates configured operations that are not part of the plan.
     pub fn check_operations(&mut self) {
         self.ordered.check_operations();
     }
@@ -69,7 +67,7 @@ impl Plan {
             .map(|(error, text)| Problem { error: *error, text: text.clone() })
     }
 
-    /// What contributed to each score.
+    /// The contributions to each score.
     pub fn reasons(&self) -> &Reasons {
         &self.ordered.reasons
     }
@@ -79,20 +77,19 @@ impl Plan {
         self.ordered.find_rsc(id).is_some()
     }
 
-    /// Number of a node, for [`Plan::reasons`].
+    /// Index of a node, for [`Plan::reasons`].
     pub fn node(&self, name: &str) -> Option<crate::NodeIx> {
         self.ordered.find_node(name)
     }
 
-    /// Number of a resource, for [`Plan::reasons`].
+    /// Index of a resource, for [`Plan::reasons`].
     pub fn resource(&self, id: &str) -> Option<crate::RscIx> {
         self.ordered.find_rsc(id)
     }
 
-    /// The graph in the language of Graphviz: the actions that are carried out, and those that
-    /// would be but cannot.
+    /// The graph in Graphviz DOT format: the actions to execute, and the required but unrunnable ones.
     ///
-    /// `all` includes optional actions; `numbers` adds the numbers of actions.
+    /// `all` includes optional actions; `numbers` adds the action numbers.
     pub fn dot(&self, all: bool, numbers: bool) -> String {
         dot::write(&self.ordered, all, numbers)
     }

@@ -1,17 +1,17 @@
-//! The node attribute with which a node says that clients could not reach a resource there.
+//! The node attribute with which a node reports that clients could not reach a resource there.
 //!
-//! The daemon sets it for virtual IP addresses. Its name is [`PREFIX`] and the resource's id, and its
-//! value is `suspected: REASON` or `confirmed: REASON`.
+//! The daemon sets it for virtual IP addresses. Its name is [`PREFIX`] and the resource's id, and its value
+//! is `suspected: REASON` or `confirmed: REASON`.
 
 use std::fmt;
 
-/// Begins the attribute's name.
+/// Prefix of the attribute's name.
 pub const PREFIX: &str = "#unreachable-";
 
 /// The attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreachable<'a> {
-    /// If it is, the resource leaves the node. Otherwise it may stay there, but does not move there.
+    /// If confirmed, the resource leaves the node. Otherwise it may stay there, but does not move there.
     pub is_confirmed: bool,
     /// For example "eth0 has no carrier".
     pub reason: &'a str,

@@ -1,10 +1,10 @@
-//! Records what contributed to scores, cheaply enough to do so in every plan.
+//! Records the contributions to scores, cheaply enough to do so in every plan.
 
 use cib_model::Str;
 
 use crate::base::{NodeIx, RscIx};
 
-/// What contributed to a score.
+/// The source of a score contribution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The connection to a guest node may run anywhere.
@@ -13,35 +13,36 @@ pub enum Reason {
     Location(Str),
     /// The resource stays where it is.
     Stickiness,
-    /// It is not managed, so it stays there.
+    /// The resource is unmanaged, so it stays where it is.
     NotManaged,
-    /// It is no longer configured.
+    /// The resource is no longer configured.
     Removed,
     /// An operation with `on-fail=migrate` failed.
     FailedOperation,
     /// A stop failed.
     FailedStop,
-    /// A probe found that it cannot run there.
+    /// A probe found that the resource cannot run on the node.
     FailedProbe,
-    /// A failure after which it cannot run there.
+    /// A failure that bans the resource from the node.
     HardError,
-    /// A failure after which it cannot run anywhere.
+    /// A failure that bans the resource from all nodes.
     FatalError,
-    /// Its fail count has reached `migration-threshold`.
+    /// The fail count has reached `migration-threshold`.
     MigrationThreshold,
     /// The ticket is not granted, was lost or is in standby.
     Ticket,
-    /// `target-role` stops it.
+    /// `target-role` stops the resource.
     TargetRole,
-    /// There are enough instances.
+    /// The instance limit has been reached.
     InstanceLimit,
     /// The node does not have enough capacity.
     Utilization,
-    /// It is locked to a node that was shut down.
+    /// The resource is locked to a node that was shut down.
     ShutdownLock,
-    /// It requires unfencing, and that has failed for the node.
+    /// The resource requires unfencing, which has failed for the node.
     UnfencingFailed,
-    /// Clients could not reach it there, or a resource that it moves with; this says which and why.
+    /// Clients could not reach the resource, or one that moves with it, on the node. The text gives the
+    /// resource and the reason.
     Unreachable(Str),
     /// The colocation with this id.
     Colocation(Str),
@@ -50,13 +51,10 @@ pub enum Reason {
 /// One contribution to a score.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contribution {
-    /// The resource.
     pub rsc: RscIx,
-    /// The node.
     pub node: NodeIx,
     /// The score that was added.
     pub score: i32,
-    /// What it comes from.
     pub why: Reason,
 }
 
@@ -71,7 +69,7 @@ impl Reasons {
         self.scores.push(Contribution { rsc, node, score, why: why.clone() });
     }
 
-    /// What contributed to the score of `rsc` on `node`.
+    /// The contributions to the score of `rsc` on `node`.
     pub fn of(&self, rsc: RscIx, node: NodeIx) -> impl Iterator<Item = &Contribution> {
         self.scores.iter().filter(move |c| c.rsc == rsc && c.node == node)
     }

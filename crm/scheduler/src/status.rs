@@ -37,9 +37,9 @@ pub(crate) use failcount::Count;
 pub(crate) use history::{Agent, active_range, agent_of, sorted_ops};
 pub(crate) use places::{Places, Where};
 
-/// Data that only this phase can change. Later phases can read it, and affect it in three ways: they
-/// can have a node fenced ([`Status::fence_node`]), report where the connection to a remote node was
-/// assigned, and create and change actions, which is counted.
+/// Data that only this phase can modify. Later phases can read it, and affect it in three ways: by requesting
+/// fencing ([`Status::fence_node`]), by reporting where a remote connection was assigned, and by creating or
+/// changing actions, which is counted.
 pub(crate) struct Known<T>(T);
 
 impl<T> Known<T> {
@@ -96,9 +96,9 @@ pub(crate) struct ParamCheck {
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) instances: u32,
-    /// Those that the configuration stops.
+    /// Instances that the configuration stops.
     pub(crate) disabled: u32,
-    /// Those that a failure blocks.
+    /// Instances blocked by a failure.
     pub(crate) blocked: u32,
 }
 
@@ -120,10 +120,10 @@ pub(crate) struct Status {
     /// Anonymous instances by their ids in nodes' histories.
     by_history_id: FxHashMap<Str, Vec<RscIx>>,
     pub(crate) actions: Known<Vec<Action>>,
-    /// The name and interval of each action once more. Unlike the actions, these fit into the processor's
-    /// cache, and searches reject most actions by them.
+    /// A compact copy of each action's name and interval. Unlike the actions, it fits into the CPU cache, and
+    /// lets searches reject most actions quickly.
     action_keys: Vec<(Sym, u32)>,
-    /// How often an action was added or may have been changed.
+    /// Incremented whenever an action is added or may have changed.
     pub(crate) action_changes: u64,
     singletons: FxHashMap<Sym, ActionIx>,
     /// Created on first use: few plans need it.

@@ -1,4 +1,4 @@
-//! What speaks against planned changes of small clusters.
+//! Disruption checks on small clusters.
 
 #[path = "support/small.rs"]
 mod small;
@@ -9,7 +9,7 @@ use cib_model::{Model, Time, operation_digest};
 use crm_scheduler::disruption::{self, Objection};
 use crm_scheduler::overview::{overview, parameters};
 
-/// An instance on each of three nodes, two of which have to go on running.
+/// An instance on each of three nodes, two of which must keep running.
 const WEB: &str = "node a\nnode b\nnode c\nprimitive web\nclone webs web disruption-min-running=2\n\
                    running web a\nrunning web b\nrunning web c\n";
 
@@ -27,7 +27,7 @@ fn model(cluster: &str) -> Arc<Model> {
     Arc::new(Model::from_doc(&small::cib(cluster).into(), now()))
 }
 
-/// What speaks against replacing a part of the cluster's description.
+/// The objections to replacing a part of the cluster's description.
 fn against(before: &str, (old, new): (&str, &str)) -> Vec<Objection> {
     assert!(before.contains(old), "{old} is not in {before}");
     disruption::objections(&model(before), &model(&before.replace(old, new)), now())
@@ -69,7 +69,7 @@ fn whatever_stops_a_resource_is_judged_once_for_all_of_it() {
     let alone = "node a\nprimitive db disruption-min-running=1\nrunning db a\n";
     let deletion = ("primitive db disruption-min-running=1\n", "");
     assert_eq!(against(alone, deletion), too_few("db", 0, 1, false));
-    // The connection to a remote node may move, and what is migrated goes on.
+    // A remote connection may move, and a live-migrated resource keeps running.
     let remote = "node a\nnode b\nnode r1 remote\nagent r1 ocf:pacemaker:remote\n\
                   primitive r1 allow-migrate=false disruption-min-running=1\nrunning r1 a\n";
     assert_eq!(against(remote, STANDBY), []);

@@ -1,6 +1,6 @@
-//! Explanations: each file in `tests/explain` has a sentence on what it is about, a small cluster,
-//! questions, and after `----` the answers. `UPDATE_EXPECT=1` rewrites the answers: read the
-//! difference before you commit it.
+//! Snapshot tests of explanations. Each file in `tests/explain` has a one-sentence description, a small
+//! cluster, questions, and after `----` the answers. `UPDATE_EXPECT=1` rewrites the answers; review the diff
+//! before committing.
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 

@@ -40,7 +40,7 @@ fn feasible(mut graph: Transition) -> Transition {
     }
 }
 
-/// Where the graph has an operation on one of these primitives.
+/// The graph's operations on these primitives, with their nodes.
 fn planned(graph: &Transition, ids: &[&str], operations: &[&str]) -> Vec<(String, String)> {
     let on = graph.synapses.iter().filter_map(|synapse| {
         let action = &synapse.action;
@@ -120,7 +120,7 @@ fn check_bans(explanation: &Explanation) -> Vec<String> {
     wrong
 }
 
-/// All explanations of a cluster that are wrong.
+/// Returns all incorrect explanations for a cluster.
 fn check(cluster: &str) -> Vec<String> {
     let now = Time::from_epoch(small::NOW);
     let model = Arc::new(Model::from_doc(&small::cib(cluster).into(), now));

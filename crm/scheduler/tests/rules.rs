@@ -1,20 +1,18 @@
-//! The rules of the policy engine: each file in `tests/rules/AREA` is named by a rule, and has what
-//! is to be said of that rule, a small cluster, what the rule demands of the plan (`expect ...`),
-//! and after `----` the whole plan.
+//! The rules of the policy engine. Each file in `tests/rules/AREA` is named after a rule, and contains a
+//! description, a small cluster, the rule's expectations (`expect ...`), and after `----` the whole plan.
 //!
-//! What is expected is written by hand and holds for every plan; `UPDATE_EXPECT=1` rewrites only the
-//! plans: read the difference before you commit it. `SAVE_CIBS=FOLDER` also writes the CIB of
-//! each cluster, so that it can be given to `crm_simulate`, this one or another one.
+//! The expectations are not generated and must hold for every plan; `UPDATE_EXPECT=1` rewrites only the
+//! plans, so review the diff before committing. `SAVE_CIBS=FOLDER` also writes the CIB of each cluster, for
+//! use with any `crm_simulate`.
 //!
-//! - `expect RESOURCE on NODE ...`, `expect RESOURCE promoted on NODE ...`,
-//!   `expect RESOURCE promoted nowhere`, `expect RESOURCE stopped`: where it is afterwards, and
-//!   nowhere else
-//! - `expect do ACTION`: it is planned; `expect no WORDS`: no action that begins so is
-//! - `expect ACTION before ACTION`: both are planned, in this order;
-//!   `expect ACTION regardless of ACTION`: both are planned, and neither waits for the other
-//! - `expect nothing to do`; `expect because TEXT`: a change has this reason;
-//!   `expect problem TEXT`: the configuration is found fault with; `expect detained TEXT`: a node
-//!   cannot leave, for this reason
+//! - `expect RESOURCE on NODE ...`, `expect RESOURCE promoted on NODE ...`, `expect RESOURCE promoted
+//!   nowhere`, `expect RESOURCE stopped`: the resource's exact final location
+//! - `expect do ACTION`: the action is planned; `expect no WORDS`: no planned action starts with these words
+//! - `expect ACTION before ACTION`: both are planned, in this order
+//! - `expect ACTION regardless of ACTION`: both are planned, and neither waits for the other
+//! - `expect nothing to do`; `expect because TEXT`: a change has this reason
+//! - `expect problem TEXT`: this configuration problem is reported
+//! - `expect detained TEXT`: a node's shutdown is blocked for this reason
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 

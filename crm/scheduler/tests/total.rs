@@ -1,4 +1,4 @@
-//! Every CIB has a plan, and always the same one.
+//! Planning is total and deterministic for any CIB.
 
 use std::sync::Arc;
 

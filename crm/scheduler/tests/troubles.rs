@@ -1,4 +1,4 @@
-//! What a cluster cannot repair on its own.
+//! Problems that a cluster cannot repair automatically.
 
 #[path = "support/small.rs"]
 mod small;

@@ -1,4 +1,4 @@
-//! Plans made while operations are under way.
+//! Plans made while operations are in flight.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,8 +9,7 @@ use cib_model::Time;
 use cib_xml::Doc;
 use crm_scheduler::{PlanFlags, schedule};
 
-/// The last operation of a primitive, which its instances have yet to be told of. A pending one has no
-/// result yet.
+/// A primitive's last operation, whose post-notification is outstanding. A pending one has no result yet.
 fn history(id: &str, operation: &str, pending: bool) -> String {
     let (status, code) = if pending { (-1, 193) } else { (0, 0) };
     format!(
@@ -36,7 +35,7 @@ fn plan(resources: &str, constraints: &str, history: &str) -> Vec<(String, Vec<S
     plan.into_iter().map(|(key, _, inputs)| (key, inputs)).collect()
 }
 
-/// The same with more nodes and all node states; actions are listed with their nodes.
+/// Like `plan`, with more nodes and all node states; actions are listed with their nodes.
 fn plan_of(
     resources: &str,
     constraints: &str,
@@ -98,8 +97,8 @@ fn what_comes_after_a_clone_waits_for_the_start_of_its_instances() {
     assert!(comes_after(&plan, "c_start_0", "a_start_0"), "{plan:?}");
 }
 
-/// An agent may change the configuration while it promotes, and the plan is given up for that. The
-/// promotion may have ended before the next one is made.
+/// An agent may change the configuration during a promotion, which aborts the plan. The promotion may end
+/// before the next plan is made.
 #[test]
 fn instances_are_told_of_a_promotion_that_an_earlier_plan_has_begun() {
     let resources = "<clone id=\"k\"><meta_attributes id=\"m\"><nvpair id=\"m1\" \
@@ -185,8 +184,7 @@ fn a_frozen_partition_does_not_start_what_has_migrated_to_a_lost_node() {
     assert!(!plan.iter().any(|(key, ..)| key == "a_start_0"), "{plan:?}");
 }
 
-/// Operations on a running resource get the parameters of its start, so it would be promoted and
-/// demoted again and again.
+/// Operations on a running resource get its start parameters, so it would be promoted and demoted in a loop.
 #[test]
 fn a_restart_for_new_parameters_goes_on_after_the_demotion() {
     let resource = |parameters: &str| {
@@ -206,7 +204,8 @@ fn a_restart_for_new_parameters_goes_on_after_the_demotion() {
     assert!(!stops(""), "nothing has changed");
 }
 
-/// The target was to stop it, but may never have been told: only its source says that it is there.
+/// The target may never have received the stop, and only the source's history records that the resource is
+/// there.
 #[test]
 fn what_has_arrived_runs_until_it_has_been_stopped() {
     let resource = "<primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
@@ -267,7 +266,7 @@ fn running(cluster: &str) -> Vec<(String, Vec<String>)> {
     plan.synapses.iter().map(|s| (on(&s.action), s.inputs.iter().map(name).collect())).collect()
 }
 
-/// It could still start something on the remote node.
+/// The former connection host could still start something on the remote node.
 #[test]
 fn a_remote_node_is_connected_elsewhere_only_after_the_fence_of_the_former_member() {
     let plan = running(
@@ -278,8 +277,8 @@ fn a_remote_node_is_connected_elsewhere_only_after_the_fence_of_the_former_membe
     assert!(!plan.iter().any(|(key, _)| key.contains("stonith-far")), "{plan:?}");
 }
 
-/// The daemon of a node may have restarted, or a remote node been connected by another member. Where no
-/// instance is to be started, no start makes the promotion wait.
+/// A node's daemon may have restarted, or a remote node may have been reconnected by another member. On nodes
+/// where no instance starts, there is no start for the promotion to wait for.
 #[test]
 fn nobody_is_promoted_before_it_is_known_who_else_is() {
     let clone = "primitive db\nclone dbs db promotable=true\nrunning db a\nattr a master-db=10";
@@ -295,12 +294,12 @@ fn nobody_is_promoted_before_it_is_known_who_else_is() {
     assert!(waits(&member, "b"), "{member:?}");
     let connected = remote("running far a");
     assert!(waits(&connected, "far"), "{connected:?}");
-    // What makes the connection possible may need the promotion.
+    // The connection's prerequisites may need the promotion.
     let unconnected = remote("");
     assert!(!waits(&unconnected, "far"), "{unconnected:?}");
 }
 
-/// The controller decides about that fence while a member is connected.
+/// While a member is connected, the controller decides whether to fence the node.
 #[test]
 fn a_remote_node_is_fenced_for_a_failed_stop_unless_that_is_held() {
     let plan = |held: &str| {
@@ -316,7 +315,7 @@ fn a_remote_node_is_fenced_for_a_failed_stop_unless_that_is_held() {
     assert!(!held.iter().any(|(key, _)| key.contains("stonith-far")), "{held:?}");
 }
 
-/// Nobody can stop what runs there without a connection.
+/// The node's resources cannot be stopped without a connection.
 #[test]
 fn a_remote_node_that_shuts_down_is_not_fenced_because_its_router_is_lost() {
     let plan = |router: &str| {
@@ -384,7 +383,7 @@ fn the_connection_to_a_guest_node_migrates_with_its_machine_if_that_is_allowed()
     }
 }
 
-/// It runs in a machine that may still be up: the daemon of its host has just restarted.
+/// The guest's machine may still be up: the daemon on its host has just restarted.
 #[test]
 fn a_guest_node_is_not_given_up_before_its_machine_was_looked_for() {
     let plan = running(
@@ -423,8 +422,8 @@ fn a_guest_node_that_only_lacks_its_connection_is_left_running() {
     assert!(!has("vm_stop_0") && !has("stonith-inner") && !has("db_st"), "{plan:?}");
 }
 
-/// Without quorum an interrupted migration cannot be completed, and the resource has to stop on both
-/// nodes: on the target first, as only the record of the source says that it is there.
+/// Without quorum an interrupted migration cannot be completed, and the resource must stop on both nodes: on
+/// the target first, because only the source's history records that it is there.
 #[test]
 fn a_migration_that_cannot_go_on_without_quorum_is_stopped_on_both_nodes() {
     let op = |operation: &str, code: u32, call: u32, more: &str| {
@@ -462,7 +461,7 @@ fn a_migration_that_cannot_go_on_without_quorum_is_stopped_on_both_nodes() {
     assert!(on_source.2.contains(&"vm_stop_0".to_owned()), "{plan:?}");
 }
 
-/// It may have been cut off from the storage, and others may use that.
+/// The partition may have been fenced from the storage, which other nodes may be using.
 #[test]
 fn a_partition_without_quorum_unfences_nobody_unless_it_ignores_that() {
     let unfences = |quorum: &str| {
@@ -480,7 +479,7 @@ fn a_partition_without_quorum_unfences_nobody_unless_it_ignores_that() {
     assert!(!unfences("no-quorum") && !unfences("no-quorum\noption no-quorum-policy=freeze"));
 }
 
-/// Its agent says which parameters need a restart, which is noted with each result.
+/// The agent declares which parameters need a restart, which is recorded with each result.
 #[test]
 fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
     let noted = "op-force-restart=state op-restart-digest=f2317cad3d54cec5d7d7aa7d0bf35cf8";
@@ -499,7 +498,7 @@ fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
     assert!(forgets("param db other=1"), "it may be due to the former parameters");
 }
 
-/// It may never have run here, and another partition may restart it for the same reason.
+/// The resource may never have run here, and another partition may restart it for the same reason.
 #[test]
 fn a_frozen_partition_does_not_start_a_resource_whose_probe_has_failed() {
     let starts = |failure: &str| {

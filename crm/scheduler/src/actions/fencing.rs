@@ -124,7 +124,7 @@ impl Scheduled {
         let op = if starts { "reboot" } else { "off" };
         let fencing = self.fence_op(node, Some(op), false, Some("guest is unclean"), false);
         self[fencing].set(ActionFlags::PSEUDO | ActionFlags::RUNNABLE);
-        // The resource may turn out to run on a node where nobody has looked yet.
+        // The resource may be running on a node that has not been probed yet.
         if self.config.under_way {
             let flags = OrderFlags::ORDERED | OrderFlags::UNRUNNABLE_FIRST_BLOCKS;
             for probe in self.actions_of(launcher, None, task::MONITOR) {

@@ -1,11 +1,11 @@
-//! Actions of clones and bundles: those of their instances, and markers around them.
+//! Actions of clones and bundles: the instances' actions, and the pseudo-actions around them.
 
 use cib_model::INFINITY;
 
 use super::Scheduled;
 use crate::base::{ActionFlags, RscFlags, RscIx, task};
 
-/// What the instances of a collective resource do, taken together.
+/// The combined activity of a collective resource's instances.
 #[derive(Clone, Copy, Debug, Default)]
 struct Activity {
     active: bool,

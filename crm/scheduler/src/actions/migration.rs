@@ -8,8 +8,7 @@ impl Scheduled {
     pub(super) fn can_migrate(&self, rsc: RscIx, current: Option<NodeIx>) -> bool {
         let r = &self[rsc];
         let clean = |node: Option<NodeIx>| node.is_some_and(|n| !self[n].unclean);
-        // In a running cluster, members follow what is on its way to them, and nobody does so for a
-        // remote node.
+        // In a running cluster, only cluster members track inbound migrations; remote nodes do not.
         let places = [current, r.assigned_node()];
         let remote = || places.into_iter().flatten().any(|node| self.is_remote_kind(node));
         if self.config.under_way && !r.is(RscFlags::REMOTE_CONNECTION) && remote() {

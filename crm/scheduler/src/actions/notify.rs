@@ -12,7 +12,7 @@ type Entries = Vec<(RscIx, Option<NodeIx>)>;
 #[derive(Debug, Default)]
 struct Notify {
     action: Option<Sym>,
-    /// At least one instance has not begun it yet.
+    /// At least one instance has not begun the action yet.
     is_new: bool,
     pre: Option<ActionIx>,
     pre_done: Option<ActionIx>,
@@ -51,12 +51,12 @@ fn words(list: impl Iterator<Item = Str>) -> Str {
     if text.is_empty() { " ".into() } else { text.into() }
 }
 
-/// What marks the end of the notifications after an action.
+/// The pseudo-action that marks the end of the post-notifications.
 fn done(notify: &Option<Box<Notify>>) -> Option<ActionIx> {
     notify.as_ref()?.post_done
 }
 
-/// What begins the notifications before an action.
+/// The pseudo-action that begins the pre-notifications.
 fn pre(notify: &Option<Box<Notify>>) -> Option<ActionIx> {
     notify.as_ref()?.pre
 }
@@ -235,8 +235,8 @@ impl Scheduled {
         }
     }
 
-    /// Whether an earlier plan has begun this, and was given up before the instances could be told that it
-    /// is done: that is left to this one.
+    /// Whether an earlier plan began this action and was aborted before its post-notifications, which this
+    /// plan must send.
     fn is_untold(&self, action: ActionIx) -> bool {
         let a = &self[action];
         let (Some(rsc), Some(node)) = (a.rsc, a.node) else { return false };

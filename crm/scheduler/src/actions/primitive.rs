@@ -1,4 +1,4 @@
-//! Which starts, stops, promotions and demotions a resource needs.
+//! Schedules the starts, stops, promotions and demotions of a primitive.
 
 use cib_model::Role;
 
@@ -14,7 +14,7 @@ enum Step {
     Start,
     Promote,
     Demote,
-    /// No operation leads from one of these roles to the other. Asking for that is a defect.
+    /// No operation leads from one of these roles to the other. Requesting this is a bug.
     Invalid,
 }
 
@@ -181,8 +181,8 @@ impl Scheduled {
             needs.migrate = false;
             self[rsc].partial_source = None;
             self[rsc].partial_target = None;
-            // Until it is stopped on the target, only the record of the source says that it is there. A
-            // stop replaces that record, and this plan may be overtaken between the two.
+            // Until the resource is stopped on the target, only the source's history records that it is
+            // there. A stop replaces that record, and this plan may be aborted between the two stops.
             let runs = |node: Option<NodeIx>| node.is_some_and(|n| self[rsc].active.contains(&n));
             if self.config.under_way && runs(source) && runs(target) {
                 let first = self.stop_action(rsc, target, true);

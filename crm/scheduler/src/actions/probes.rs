@@ -14,7 +14,8 @@ impl Scheduled {
         let candidates = self.probe_candidates();
         for node in self.node_order.clone() {
             if !self[node].online {
-                // Nothing has been started there since its fence, and another one would only interrupt a boot.
+                // Nothing has been started there since it was fenced, and fencing it again would only
+                // interrupt its boot.
                 let n = &self[node];
                 let is_fenced = self.config.under_way && n.remote_fenced && !n.connected;
                 if self.is_failed_remote(node) && !is_fenced {
@@ -44,8 +45,8 @@ impl Scheduled {
         machine.is_some_and(|machine| !self[machine].active.is_empty() || is_unprobed(machine))
     }
 
-    /// The resources to consider for each node. Most are known everywhere, and it takes much less time to
-    /// find the others one resource after the other than one node after the other.
+    /// The resources to consider for each node. Most are known everywhere, and iterating by resource finds
+    /// the others much faster than iterating by node.
     fn probe_candidates(&self) -> Vec<Vec<RscIx>> {
         let mut candidates = vec![Vec::new(); self.nodes.len()];
         for rsc in &self.top {
@@ -219,8 +220,8 @@ impl Scheduled {
         true
     }
 
-    /// Whether a probe can be made at once. Whatever else it waits for, such as the machine of a guest
-    /// node, may itself wait for a promotion.
+    /// Whether a probe can run immediately. Any other prerequisite, such as the machine of a guest node, may
+    /// itself wait for a promotion.
     fn is_probed_at_once(&self, rsc: RscIx, node: NodeIx) -> bool {
         let is_open = !self[rsc].is(RscFlags::NEEDS_UNFENCING)
             || self.is_unfenced(node)
@@ -230,7 +231,7 @@ impl Scheduled {
 
     fn guest_will_stop(&self, node: NodeIx, guest: RscIx) -> bool {
         let (n, g) = (&self[node], &self[guest]);
-        // What runs inside survives a live migration.
+        // Resources inside the guest survive a live migration.
         let live = self.config.under_way && g.is(RscFlags::MIGRATABLE);
         let moves = !live && g.assigned_node().is_some_and(|host| !g.active.contains(&host));
         n.remote_reset

@@ -1,4 +1,4 @@
-//! Recurring actions: which to start, and which to cancel.
+//! Schedules and cancels recurring actions.
 
 use cib_model::{Role, Str};
 
@@ -189,7 +189,7 @@ impl Scheduled {
         }
     }
 
-    /// Looks at all configured operations: those that the plan does not need may have problems too.
+    /// Validates all configured operations, including those that the plan does not use.
     pub(crate) fn check_operations(&mut self) {
         for rsc in (0..self.rscs.len()).map(|at| RscIx(at as u32)) {
             if self[rsc].is(RscFlags::REMOVED) {

@@ -64,7 +64,7 @@ impl Scheduled {
             && self.connection_state(node) == Connection::Failed
     }
 
-    /// Whether a member is connected to a remote node, and is to stay so.
+    /// Whether a member is connected to a remote node and will stay connected.
     pub(super) fn is_connected(&self, node: NodeIx) -> bool {
         self.connection_state(node) == Connection::Alive
     }

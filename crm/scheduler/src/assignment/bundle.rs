@@ -102,7 +102,7 @@ impl Assigned {
         nodes.into_iter().filter_map(|n| self.host_of(n)).find_map(on)
     }
 
-    /// A colocation whose primary is a bundle.
+    /// Applies a colocation whose primary is a bundle.
     pub(super) fn depends_on_bundle(
         &mut self,
         dependent: RscIx,

@@ -66,7 +66,7 @@ impl Assigned {
         true
     }
 
-    /// A colocation whose primary is a clone.
+    /// Applies a colocation whose primary is a clone.
     pub(super) fn depends_on_clone(&mut self, dependent: RscIx, clone: RscIx, coloc: usize) -> i32 {
         if self[clone].is(RscFlags::UNASSIGNED) {
             return 0;

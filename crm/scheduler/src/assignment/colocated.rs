@@ -1,5 +1,5 @@
-//! The colocations of a resource: its own, and those of what it is a part of. Which ones count
-//! depends on what has been assigned already.
+//! Collects the colocations of a resource and its ancestors. The applicable set depends on the assignments
+//! made so far.
 
 use cib_model::INFINITY;
 
@@ -125,8 +125,8 @@ impl Assigned {
         }
     }
 
-    /// Whether the preferences of a colocation's dependent count when `rsc` (by default the
-    /// primary) is placed.
+    /// Whether the preferences of a colocation's dependent apply when `rsc` (by default the primary) is
+    /// placed.
     pub(super) fn has_influence(&self, coloc: usize, rsc: Option<RscIx>) -> bool {
         let c = &self.colocs[coloc];
         let rsc = rsc.unwrap_or(c.primary);

@@ -1,4 +1,4 @@
-//! How colocated resources affect each other's scores.
+//! Applies colocations to scores.
 
 use bitflags::bitflags;
 use cib_model::{INFINITY, Role, Str, add_scores};
@@ -9,10 +9,10 @@ use crate::base::{Assignment, NodeIx, RscFlags, RscIx, Table, Variant};
 use crate::reasons::Reason;
 
 bitflags! {
-    /// Which colocations of a resource add to a row of scores, and how.
+    /// Selects the colocations that add to a row of scores, and how they are added.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct ScoreFlags: u32 {
-        /// Those of which the resource is the dependent, rather than the primary.
+        /// Use colocations in which the resource is the dependent, rather than the primary.
         const THIS_WITH = 1 << 0;
         /// Positive scores do not become negative.
         const NONNEGATIVE = 1 << 1;
@@ -21,7 +21,7 @@ bitflags! {
     }
 }
 
-/// Stands for a score that would have become negative.
+/// Sentinel for a score that would have become negative.
 const HELD: i32 = -INFINITY * 100;
 
 /// What a colocation affects.
@@ -40,8 +40,8 @@ fn equal(a: Option<&str>, b: Option<&str>) -> bool {
     }
 }
 
-/// The values that a node attribute has, numbered: two are equal as in [`equal`] if their numbers are.
-/// Comparing all nodes for each colocation is most of the work of a large cluster.
+/// Interned values of a node attribute: two values are [`equal`] if their numbers are. Comparing all nodes
+/// for each colocation dominates planning time in a large cluster.
 #[derive(Debug)]
 pub(crate) struct Values {
     numbers: FxHashMap<Option<String>, usize>,
@@ -63,7 +63,7 @@ impl Values {
 }
 
 impl Assigned {
-    /// The resource whose role counts: for a container, the instance inside it.
+    /// The resource whose role applies: for a container, the instance inside it.
     fn for_role(&self, rsc: RscIx) -> RscIx {
         if self[rsc].is(RscFlags::REPLICA_CONTAINER) {
             self.inside(rsc).unwrap_or(rsc)
@@ -108,7 +108,8 @@ impl Assigned {
         let mut values = self.take_values(&attr);
         let wanted = place.map(|node| self.value_on(node, &attr, Some(primary), &mut values));
         let mut work = self[dependent].allowed.clone();
-        // Nothing lifts a ban. A resource that is only probed on a few nodes is banned from hundreds of others.
+        // Skip bans, which are final. A resource that is probed on only a few nodes is banned from hundreds
+        // of others.
         for (node, slot) in work.iter_mut().filter(|(_, slot)| slot.score != -INFINITY) {
             if wanted.is_none() {
                 slot.score = add_scores(-score, slot.score);
@@ -232,13 +233,13 @@ impl Assigned {
         self[rsc].allowed.iter().filter(|(_, s)| s.score >= 0).count() == 1
     }
 
-    /// The values of a node attribute, to be put back into the table after use.
+    /// Takes the interned values of a node attribute out of the table; the caller puts them back.
     fn take_values(&mut self, attr: &Str) -> Values {
         let known = self.values.remove(attr);
         known.unwrap_or_else(|| Values::new(self.nodes.iter().map(|node| node.attrs.get(attr))))
     }
 
-    /// The number of what [`Assigned::coloc_attr`] returns.
+    /// The interned number of the value from [`Assigned::coloc_attr`].
     fn value_on(&self, node: NodeIx, attr: &str, rsc: Option<RscIx>, values: &mut Values) -> usize {
         match self.node_launcher(node) {
             None => values.own[node.at()],
@@ -268,8 +269,8 @@ impl Assigned {
         }
         let c = &self.colocs[coloc];
         let stickiness = self[c.primary].stickiness;
-        // Whether the primary leaves a node to a dependent that has no other. All nodes are looked at
-        // for that, so it is found out once, and not for each of them.
+        // Whether the primary yields a node to a dependent that has no other. This scans all nodes, so it is
+        // computed outside the loop.
         let makes_room =
             factor < 0.0 && self.has_influence(coloc, None) && self.allowed_on_one(c.dependent);
         for (node, slot) in nodes.iter_mut() {
@@ -297,8 +298,8 @@ impl Assigned {
         self.values.insert(attr, values);
     }
 
-    /// Adds the scores of `source`, and of the resources colocated with it, to a row. Without a
-    /// row, it starts from that of `source`.
+    /// Adds the scores of `source`, and of the resources colocated with it, to a row. Without a row, starts
+    /// from the row of `source`.
     pub(super) fn add_colocated_scores(
         &mut self,
         source: RscIx,

@@ -1,4 +1,4 @@
-//! Which instances of two clones or bundles belong together.
+//! Pairs the instances of two clones or bundles.
 
 use cib_model::Role;
 
@@ -62,8 +62,7 @@ impl Assigned {
         }
     }
 
-    /// The value of the node attribute that a colocation compares; within a bundle, that of the
-    /// host.
+    /// The value of the node attribute that a colocation compares; within a bundle, the host's value.
     pub(super) fn coloc_attr(&self, node: NodeIx, attr: &str, rsc: Option<RscIx>) -> Option<&str> {
         if self.node_launcher(node).is_none() {
             return self.attr(node, attr);

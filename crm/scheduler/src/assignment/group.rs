@@ -37,7 +37,7 @@ impl Assigned {
         node.filter(|_| self[rsc].group_colocated)
     }
 
-    /// A colocation whose dependent is a group.
+    /// Applies a colocation whose dependent is a group.
     pub(super) fn group_depends(&mut self, group: RscIx, primary: RscIx, coloc: usize) -> i32 {
         let members = self[group].children.clone();
         let mut delta = 0;
@@ -63,7 +63,7 @@ impl Assigned {
         delta
     }
 
-    /// A colocation whose primary is a group.
+    /// Applies a colocation whose primary is a group.
     pub(super) fn depends_on_group(&mut self, dependent: RscIx, group: RscIx, coloc: usize) -> i32 {
         if self[group].is(RscFlags::UNASSIGNED) {
             return 0;

@@ -171,7 +171,7 @@ impl Assigned {
                 self[instance].set(RscFlags::UNASSIGNED);
                 break;
             }
-            // Leave the place on that node to another instance, and try again.
+            // Reserve that node for another instance, and try again.
             reserved += 1;
             self.unassign(instance);
             chosen = None;

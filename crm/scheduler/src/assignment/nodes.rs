@@ -12,7 +12,7 @@ use crate::status::Placement;
 struct Candidate {
     node: NodeIx,
     score: i32,
-    /// Number of resources assigned to it.
+    /// Number of resources assigned to the node.
     resources: i32,
 }
 
@@ -42,7 +42,7 @@ impl Assigned {
         let better = |best: Candidate, next: Candidate| {
             if self.compare_nodes(best, next, active) > 0 { next } else { best }
         };
-        // Anything else is compared only between nodes with the highest score.
+        // Other criteria only break ties between nodes with the highest score.
         let highest = self.candidates(table).map(|candidate| candidate.score).max()?;
         let best = self.candidates(table).filter(|candidate| candidate.score == highest);
         best.reduce(better).map(|candidate| candidate.node)

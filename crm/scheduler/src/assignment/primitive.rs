@@ -69,8 +69,8 @@ impl Assigned {
             self.set_next_role(rsc, role);
             let current = self.current_node(rsc);
             self.assign_to(rsc, current, true, stop_if_fail);
-            // It stays there whatever its scores are, so resources colocated with it see the node's
-            // own score.
+            // The resource stays there regardless of its scores, so colocated resources see the node's own
+            // score.
             let score = current.map_or(0, |node| self[node].base.score);
             if let Some(assigned) = &mut self[rsc].assigned {
                 assigned.score = score;
@@ -122,7 +122,7 @@ impl Assigned {
             if let Some(best) =
                 best.filter(|b| !unique && score(self, *b) > 0 && self.available(*b))
             {
-                // Between equal scores, it stays on its current node.
+                // On a tie, the resource stays on its current node.
                 let running = current.filter(|r| self.available_at(*r, self[*r].base.score));
                 let equal = |n: &NodeIx| self[rsc].allowed.score(*n) == Some(score(self, best));
                 chosen = running.filter(equal).or(chosen);

@@ -1,4 +1,4 @@
-//! Which instances of a promotable clone are promoted.
+//! Selects the instances of a promotable clone to promote.
 
 use cib_model::{INFINITY, NoQuorumPolicy, Role, add_scores, base_name, parse_score};
 

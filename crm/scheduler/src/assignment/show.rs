@@ -1,4 +1,4 @@
-//! Notes about scores and capacities, if the flags ask for them.
+//! Diagnostic notes about scores and capacities, if enabled by the flags.
 
 use cib_model::numeric_cmp;
 

@@ -1,4 +1,4 @@
-//! Placement by utilization: the capacity of nodes and the needs of resources.
+//! Placement by node capacity and resource utilization.
 
 use cib_model::{INFINITY, Str};
 
@@ -39,8 +39,7 @@ impl Assigned {
         result
     }
 
-    /// Subtracts the needs of a resource from the capacity of a node (`sign` -1), or adds them
-    /// again (1).
+    /// Subtracts a resource's utilization from the capacity of a node (`sign` -1), or adds it back (1).
     pub(super) fn use_capacity(&mut self, node: NodeIx, rsc: RscIx, sign: i32) {
         if self[rsc].utilization.is_empty() {
             return;
@@ -127,9 +126,9 @@ impl Assigned {
         }
     }
 
-    /// Bans nodes without enough capacity for a resource and those that have to be with it. If no
-    /// node has enough, only the needs of the resource itself count, and the node with the most
-    /// free capacity is returned.
+    /// Bans nodes without enough capacity for a resource and its colocated resources. If no node has enough,
+    /// only the resource's own utilization is considered, and the node with the most free capacity is
+    /// returned.
     pub(super) fn ban_insufficient_capacity(&mut self, rsc: RscIx) -> Option<NodeIx> {
         if self.config.placement == Placement::Default {
             return None;

@@ -7,14 +7,13 @@ use smallvec::SmallVec;
 use super::{ActionIx, NodeIx, RscIx, Sym};
 
 bitflags! {
-    /// Flags of actions.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct ActionFlags: u32 {
         /// Only orders others, and is not executed.
         const PSEUDO = 1 << 0;
-        /// Can be carried out.
+        /// Can be executed.
         const RUNNABLE = 1 << 1;
-        /// Does not have to be carried out.
+        /// Need not be executed.
         const OPTIONAL = 1 << 2;
         /// Goes into the graph even if it is optional.
         const ALWAYS_IN_GRAPH = 1 << 3;
@@ -37,7 +36,7 @@ bitflags! {
     /// How the two actions of a relation ("first" and "then") depend on each other.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct OrderFlags: u32 {
-        /// If both are carried out, "first" comes first.
+        /// If both are executed, "first" comes first.
         const ORDERED = 1 << 0;
         /// Only applies if "first" is not part of a migration.
         const IF_FIRST_UNMIGRATABLE = 1 << 1;
@@ -51,7 +50,7 @@ bitflags! {
         const UNMIGRATABLE_THEN_BLOCKS = 1 << 5;
         /// "Then" is runnable only if "first" is.
         const UNRUNNABLE_FIRST_BLOCKS = 1 << 6;
-        /// If "first" is unrunnable, "then" is carried out instead of being a pseudo-action.
+        /// If "first" is unrunnable, "then" is executed instead of being a pseudo-action.
         const FIRST_ELSE_THEN = 1 << 7;
         /// If "first" is required, so is "then" for the instance on the same node.
         const FIRST_IMPLIES_SAME_NODE_THEN = 1 << 8;
@@ -82,7 +81,7 @@ bitflags! {
     }
 }
 
-/// What an action requires before it may be carried out.
+/// The prerequisite for executing an action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Requires {
     #[default]
@@ -112,19 +111,18 @@ pub(crate) enum OnFail {
 pub(crate) struct Rel {
     pub(crate) action: ActionIx,
     pub(crate) flags: OrderFlags,
-    /// Whether the graph has it as an input.
+    /// Whether the relation is an input in the graph.
     pub(crate) graphed: bool,
 }
 
 /// Relations on one side of an action, usually few.
 pub(crate) type Rels = SmallVec<[Rel; 4]>;
 
-/// An action.
 #[derive(Debug)]
 pub(crate) struct Action {
     pub(crate) rsc: Option<RscIx>,
     pub(crate) node: Option<NodeIx>,
-    /// Identifies it together with the resource and the interval.
+    /// Identifies the action together with the resource and the interval.
     pub(crate) name: Sym,
     pub(crate) interval: u32,
     pub(crate) task: Sym,
@@ -132,23 +130,23 @@ pub(crate) struct Action {
     pub(crate) flags: ActionFlags,
     pub(crate) needs: Requires,
     pub(crate) reason: Option<Str>,
-    /// The action that the reason is about, if it is about one.
+    /// The action that the reason refers to, if any.
     pub(crate) cause: Option<ActionIx>,
     pub(crate) priority: i32,
     pub(crate) meta: Attrs,
     pub(crate) extra: Attrs,
-    /// Index of its definition among the resource's operations.
+    /// Index of the action's definition among the resource's operations.
     pub(crate) op: Option<usize>,
-    /// Relations to the actions before it, newest last.
+    /// Relations to predecessors, newest last.
     pub(crate) before: Rels,
-    /// Relations to the actions after it, newest last.
+    /// Relations to successors, newest last.
     pub(crate) after: Rels,
     pub(crate) runnable_before: i32,
     pub(crate) required_runnable_before: i32,
 }
 
 impl Action {
-    /// Whether it has all of these flags.
+    /// Whether all of these flags are set.
     pub(crate) fn is(&self, flags: ActionFlags) -> bool {
         self.flags.contains(flags)
     }
@@ -165,12 +163,12 @@ impl Action {
         self.flags -= flags;
     }
 
-    /// Whether it recurs, or cancels an action that does.
+    /// Whether the action recurs, or cancels a recurring action.
     pub(crate) fn recurs(&self) -> bool {
         self.meta.get("interval").is_some_and(|interval| interval != "0")
     }
 
-    /// What a fencing action does: `off`, `reboot` or `on`.
+    /// The operation of a fencing action: `off`, `reboot` or `on`.
     pub(crate) fn fencing_op(&self) -> &str {
         self.meta.get("stonith_action").unwrap_or("")
     }

@@ -81,13 +81,13 @@ impl Names {
         sym
     }
 
-    /// The one shared copy of a text.
+    /// Interns a string.
     pub(crate) fn shared(&mut self, text: &str) -> Str {
         let sym = self.intern(text);
         self.text(sym).clone()
     }
 
-    /// A number as shared text: most actions have the same few.
+    /// Interns a number as a string; most actions use the same few.
     pub(crate) fn number(&mut self, number: i64) -> Str {
         self.numbers.entry(number).or_insert_with(|| number.to_string().into()).clone()
     }
@@ -117,7 +117,7 @@ impl Sym {
         })
     }
 
-    /// The action itself, if this one marks its completion: primitives have no such markers.
+    /// Maps a completion pseudo-action to the action itself, because primitives have no such pseudo-actions.
     pub(crate) fn uncompleted(self) -> Sym {
         match self {
             task::STOPPED => task::STOP,
@@ -128,7 +128,7 @@ impl Sym {
         }
     }
 
-    /// Whether it is an operation that the planner knows.
+    /// Whether the planner knows this operation.
     pub(crate) fn is_known(self) -> bool {
         self.0 >= task::MONITOR.0 && self.0 <= task::STONITH.0
     }

@@ -1,4 +1,4 @@
-//! A node.
+//! The scheduler's node type.
 
 use cib_model::{Attrs, Str};
 use rustc_hash::FxHashMap;
@@ -10,11 +10,10 @@ use super::table::Slot;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeKind {
     Cluster,
-    /// Whether it is a remote or guest node.
+    /// A remote or guest node.
     Remote,
 }
 
-/// A node.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: Str,
@@ -24,7 +23,7 @@ pub(crate) struct Node {
     pub(crate) base: Slot,
     pub(crate) attrs: Attrs,
     pub(crate) capacity: Vec<(Str, i32)>,
-    /// Whether it has attributes for failures of resources.
+    /// Whether the node has resource failure attributes.
     pub(crate) has_failures: bool,
     pub(crate) online: bool,
     pub(crate) shutdown: bool,
@@ -41,9 +40,9 @@ pub(crate) struct Node {
     /// Whether its connection has to be reset, or its guest resource recovered.
     pub(crate) remote_reset: bool,
     pub(crate) remote_fenced: bool,
-    /// Whether the cluster was connected to it and has not noted the end of that.
+    /// Whether the cluster was connected to the node and has not recorded a disconnect.
     pub(crate) connected: bool,
-    /// Whether its executor knows that it is in maintenance.
+    /// Whether the node's executor has been notified of maintenance mode.
     pub(crate) remote_maint: bool,
     pub(crate) probes_allowed: bool,
     pub(crate) running: Vec<RscIx>,

@@ -13,12 +13,11 @@ use super::{ActionIx, NodeIx, RscIx};
 pub(crate) use cib_model::ResourceKind as Variant;
 
 bitflags! {
-    /// Flags of resources.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct RscFlags: u32 {
         /// No longer in the configuration.
         const REMOVED = 1 << 0;
-        /// The cluster may start and stop it.
+        /// The cluster may start and stop the resource.
         const MANAGED = 1 << 1;
         /// Must not be touched because of a failure.
         const BLOCKED = 1 << 2;
@@ -34,10 +33,10 @@ bitflags! {
         const UNASSIGNED = 1 << 8;
         /// Being assigned.
         const ASSIGNING = 1 << 9;
-        /// Its scores are being added to those of colocated resources.
+        /// The resource's scores are being added to those of colocated resources.
         const UPDATING_NODES = 1 << 10;
         const RESTARTING = 1 << 11;
-        /// Recovering from its failure takes a stop, not just a demotion.
+        /// Recovery requires a stop, not just a demotion.
         const STOP_IF_FAILED = 1 << 12;
         const RELOAD = 1 << 13;
         /// A remote connection that may run on a remote node.
@@ -47,9 +46,9 @@ bitflags! {
         /// The connection to a remote node.
         const REMOTE_CONNECTION = 1 << 17;
         const START_PENDING = 1 << 18;
-        /// Probed only where a constraint says so.
+        /// Probed only on nodes that a constraint enables.
         const EXCLUSIVE_PROBES = 1 << 19;
-        /// If it is active more than once, only the unexpected instances are stopped.
+        /// If multiply active, only the unexpected instances are stopped.
         const STOP_UNEXPECTED = 1 << 20;
         const MIGRATABLE = 1 << 21;
         /// A failure was ignored.
@@ -59,19 +58,19 @@ bitflags! {
         const NEEDS_QUORUM = 1 << 25;
         const NEEDS_FENCING = 1 << 26;
         const NEEDS_UNFENCING = 1 << 27;
-        /// It counts as active on a node only because a probe or migration has failed there.
+        /// Considered active on a node only because a probe or migration failed there.
         const UNCONFIRMED = 1 << 28;
     }
 }
 
-/// Where a resource was assigned, with the score that it had there.
+/// The node that a resource was assigned to, with its score there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Assignment {
     pub(crate) node: NodeIx,
     pub(crate) score: i32,
 }
 
-/// What to do if a resource is active on several nodes (`multiple-active`).
+/// Recovery policy for a resource that is active on several nodes (`multiple-active`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MultiplyActive {
     #[default]
@@ -81,7 +80,7 @@ pub(crate) enum MultiplyActive {
     Unexpected,
 }
 
-/// What only clones have.
+/// Clone-specific data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CloneData {
     pub(crate) max: i32,
@@ -96,7 +95,7 @@ pub(crate) struct CloneData {
     pub(crate) promotion_constrained: bool,
 }
 
-/// A replica of a bundle: a container and what belongs to it.
+/// A replica of a bundle: a container and its associated resources.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub(crate) offset: i32,
@@ -109,7 +108,7 @@ pub(crate) struct Replica {
     pub(crate) remote: Option<RscIx>,
 }
 
-/// What only bundles have.
+/// Bundle-specific data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bundle {
     /// Maximum number of containers.
@@ -120,11 +119,10 @@ pub(crate) struct Bundle {
     pub(crate) replicas: Vec<Replica>,
 }
 
-/// A resource.
 #[derive(Debug)]
 pub(crate) struct Rsc {
     pub(crate) id: Str,
-    /// Its number within a clone or bundle, taken from its id.
+    /// Instance number within a clone or bundle, taken from the id.
     pub(crate) number: i64,
     pub(crate) variant: Variant,
     pub(crate) def: Arc<ResourceDef>,
@@ -139,29 +137,29 @@ pub(crate) struct Rsc {
     pub(crate) priority: i32,
     pub(crate) promotion_priority: i32,
     pub(crate) stickiness: i32,
-    /// Number of failures after which it is banned from a node.
+    /// Number of failures after which the resource is banned from a node.
     pub(crate) ban_after_failures: i32,
     pub(crate) failure_expiration_ms: u32,
     pub(crate) remote_reconnect_ms: u32,
     pub(crate) orig_role: Role,
     pub(crate) next_role: Role,
     pub(crate) multiply_active: MultiplyActive,
-    /// Nodes where it is active.
+    /// Nodes where the resource is active.
     pub(crate) active: Vec<NodeIx>,
     pub(crate) assigned: Option<Assignment>,
     pub(crate) allowed: Table,
-    /// Nodes where its state is known.
+    /// Nodes where the resource's state is known.
     pub(crate) probed: FixedBitSet,
-    /// The resource that it runs in.
+    /// The resource that this one runs in.
     pub(crate) launcher: Option<RscIx>,
     pub(crate) launched: Vec<RscIx>,
     pub(crate) pending_action: Option<Sym>,
     pub(crate) pending_node: Option<NodeIx>,
     /// The nodes on which a stop is pending.
     pub(crate) pending_stops: Vec<NodeIx>,
-    /// When it began, in seconds since the epoch.
+    /// Start time of the pending action, in seconds since the epoch.
     pub(crate) pending_since: Option<i64>,
-    /// Starts and promotions that the instances of its clone have yet to be told of.
+    /// Starts and promotions whose post-notifications are still outstanding.
     pub(crate) untold: Vec<(NodeIx, Sym)>,
     pub(crate) dangling_sources: Vec<NodeIx>,
     pub(crate) partial_source: Option<NodeIx>,
@@ -230,7 +228,7 @@ impl Rsc {
         }
     }
 
-    /// Whether it has all of these flags.
+    /// Whether all of these flags are set.
     pub(crate) fn is(&self, flags: RscFlags) -> bool {
         self.flags.contains(flags)
     }

@@ -4,7 +4,7 @@ use cib_model::add_scores;
 
 use super::NodeIx;
 
-/// Whether a resource is probed on a node. If constraints differ, the greatest value counts.
+/// Whether a resource is probed on a node. If constraints differ, the greatest value wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Probe {
     #[default]
@@ -13,19 +13,20 @@ pub(crate) enum Probe {
     Exclusive,
 }
 
-/// What is known about a resource on one node.
+/// A resource's score and state on one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Slot {
     /// Whether the row has the node.
     pub(crate) present: bool,
     pub(crate) probe: Probe,
     pub(crate) score: i32,
-    /// Number of instances assigned to it. With 16 bits a slot has 8 bytes, and there are millions.
+    /// Number of instances assigned to the node. 16 bits keep a slot at 8 bytes, and there are millions of
+    /// slots.
     pub(crate) count: u16,
 }
 
 impl Slot {
-    /// Whether the node has fewer instances than this. It takes no more of a clone than can be counted.
+    /// Whether the node has fewer instances than this. The limit is capped at the counter's maximum.
     pub(crate) fn has_fewer_than(&self, instances: i32) -> bool {
         self.count < u16::MAX && i32::from(self.count) < instances
     }

@@ -39,8 +39,8 @@ impl Constrained {
                 .enumerate()
                 .filter(|(_, s)| s.history.is_some() && s.name.as_deref() == Some(&*name));
             let (Some((at, state)), None) = (named.next(), named.next()) else { continue };
-            // Most entries only say that a resource does not run there. Reading what else they say would
-            // take longer than everything that follows.
+            // Most entries only record that a resource is not running there. Parsing them fully would
+            // dominate the cost of this function.
             let mut idle = sole.clone();
             self[node].running.iter().for_each(|rsc| idle.remove(rsc.0 as usize));
             let settled = settled.get(&(at as u32)).map_or(&[][..], Vec::as_slice);
@@ -111,8 +111,8 @@ impl Constrained {
         let (interval, call) = (op.interval_ms, op.call_id);
         let name = op.operation().unwrap_or_default();
         let kept = ["monitor", "start", "promote", "migrate_from"];
-        // A restart that was given up after the demotion has to go on. Pacemaker promotes the
-        // resource again, with parameters that it was not started with.
+        // A restart that was aborted after the demotion must continue. Pacemaker promotes the resource again,
+        // with parameters that it was not started with.
         let demoted = self.config.under_way && interval == 0 && name == "demote";
         if interval > 0 && (self[rsc].is(RscFlags::MAINTENANCE) || self[node].maintenance) {
             let name = self.names.intern(name);
@@ -270,7 +270,7 @@ impl Constrained {
         if self[rsc].is(RscFlags::FAILED) || self[node].unclean || !self[node].online {
             return;
         }
-        // Only this history tells that there is a remote node, and that its fence is awaited.
+        // This history is the only record of the remote node and of its pending fencing.
         let connects = self.config.under_way && self[rsc].is(RscFlags::REMOTE_CONNECTION);
         let remote = self.find_node(&self[rsc].id).filter(|_| connects);
         if remote.is_some_and(|node| self[node].unclean && !self[node].running.is_empty()) {

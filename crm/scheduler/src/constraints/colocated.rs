@@ -15,9 +15,9 @@ pub(crate) struct Coloc {
     pub(crate) dependent_role: Role,
     pub(crate) primary_role: Role,
     pub(crate) attr: Str,
-    /// Configured by somebody, rather than implied by a group, say.
+    /// Explicitly configured, rather than implied, as by a group.
     pub(crate) explicit: bool,
-    /// The dependent's preferences count when the primary is placed.
+    /// The dependent's preferences apply when the primary is placed.
     pub(crate) influence: bool,
 }
 

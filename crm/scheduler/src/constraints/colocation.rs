@@ -6,7 +6,7 @@ use super::colocated::Coloc;
 use super::{Constrained, Named};
 use crate::base::{RscFlags, RscIx};
 
-/// What all pairs of resources in one constraint have in common.
+/// Settings shared by all resource pairs of one constraint.
 struct Terms<'a> {
     id: &'a Str,
     influence: Option<&'a str>,

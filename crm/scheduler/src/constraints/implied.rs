@@ -1,4 +1,4 @@
-//! Orders and colocations that resources imply.
+//! Implicit orderings and colocations of resources.
 
 use cib_model::{INFINITY, Role};
 

@@ -6,7 +6,6 @@ use super::{Constrained, Named};
 use crate::base::{RscFlags, RscIx};
 use crate::reasons::Reason;
 
-/// A ticket.
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
     pub(crate) id: Str,
@@ -14,7 +13,7 @@ pub(crate) struct Ticket {
     pub(crate) standby: bool,
 }
 
-/// What happens to a resource that loses its ticket.
+/// The policy for a resource that loses its ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LossPolicy {
     Stop,

@@ -9,7 +9,7 @@ use crate::base::{NodeIx, RscFlags, RscIx};
 use crate::reachability::{PREFIX, Unreachable};
 use crate::reasons::Reason;
 
-/// What nodes report about a resource: whether it is confirmed, and the explanation.
+/// Node reports about a resource: the node, whether the report is confirmed, and the reason.
 type Reports = Vec<(NodeIx, bool, Str)>;
 
 /// Resources that can only move together.
@@ -17,7 +17,7 @@ type Reports = Vec<(NodeIx, bool, Str)>;
 struct Unit {
     /// Primitives and groups.
     members: BTreeSet<RscIx>,
-    /// Clones that they need on their node, and whether in the promoted role.
+    /// Clones required on the same node, and whether in the promoted role.
     clones: BTreeSet<(RscIx, bool)>,
 }
 
@@ -37,7 +37,7 @@ impl Constrained {
                 // A node that clients cannot reach now is still better than none.
                 continue;
             }
-            // If it has failed as well, a restart there would fail too, and need a cleanup.
+            // If the resource has also failed, a restart there would fail again and need a cleanup.
             let has_failed = unit.members.iter().any(|rsc| self[*rsc].is(RscFlags::FAILED));
             let stays = home.filter(|node| !has_better || !(has_failed || is_confirmed(*node)));
             let banned: Vec<RscIx> = (unit.members.iter().copied())
@@ -110,7 +110,7 @@ impl Constrained {
         unit
     }
 
-    /// Whether a node can run all of a unit that can run anywhere.
+    /// Whether a node can run every resource of a unit, ignoring those that cannot run anywhere.
     fn suits(&self, unit: &Unit, node: NodeIx) -> bool {
         let allows = |rsc: RscIx| {
             let resource = &self[rsc];

@@ -1,4 +1,4 @@
-//! Why each action of a plan is there.
+//! The reason for each action of a plan.
 
 use cib_model::Role;
 
@@ -7,7 +7,7 @@ use crate::actions::NO_NODE;
 use crate::base::{ActionFlags, ActionIx, RscFlags, RscIx, task};
 use crate::ordering::Ordered;
 
-/// The actions on a resource and what it is made of.
+/// The actions on a resource and its descendants.
 pub(super) fn of_resource(plan: &Ordered, rsc: RscIx) -> Vec<ActionReason> {
     let mut parts = super::primitives(plan, rsc);
     parts.sort();
@@ -30,7 +30,7 @@ fn reason(plan: &Ordered, action: ActionIx) -> Option<ActionReason> {
         return None;
     }
     let what = match (a.rsc, a.task) {
-        // Where nothing can start, its monitors need no explanation.
+        // The monitors of a resource that cannot start need no explanation.
         (Some(_), task::MONITOR | task::NOTIFY) if !possible => return None,
         (Some(rsc), task::MONITOR) if a.interval == 0 => format!("probe {}", plan[rsc].id),
         (Some(rsc), task::MONITOR) => {

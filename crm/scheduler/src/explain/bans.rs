@@ -1,7 +1,7 @@
-//! Why a score is -INFINITY where planning has recorded no reason for it.
+//! Explains -INFINITY scores for which planning has recorded no reason.
 //!
-//! Some bans concern every instance on every node, and recording them would slow down each plan. They
-//! are derived from the finished plan instead.
+//! Some bans apply to every instance on every node, and recording them would slow down each plan. They are
+//! derived from the finished plan instead.
 
 use cib_model::{INFINITY, Role};
 
@@ -51,7 +51,7 @@ fn by_recovery(
         let text = "it was found active on several nodes (multiple-active=stop_only)";
         return Some((text.to_owned(), None));
     }
-    // That of an anonymous instance is for the whole clone.
+    // The ban of an anonymous instance applies to the whole clone.
     let banned = collective.filter(|_| !plan[rsc].is(RscFlags::UNIQUE)).unwrap_or(rsc);
     if plan[banned].allowed.iter().any(|(_, slot)| slot.score > -INFINITY) {
         return None;
@@ -107,7 +107,7 @@ fn by_kind(plan: &Ordered, rsc: RscIx, collective: Option<RscIx>, node: NodeIx) 
 /// The mandatory colocations with a clone or bundle that apply to a primitive.
 pub(super) fn with_clones(plan: &Ordered, rsc: RscIx) -> impl Iterator<Item = &Coloc> {
     let mut own = facts::ancestry(plan, rsc);
-    // The first member of a group is placed for all.
+    // The first member's placement applies to the whole group.
     let group = plan[rsc].parent.filter(|parent| plan.is_group(*parent));
     let members = group.map_or(&[][..], |group| &plan[group].children);
     if members.first() == Some(&rsc) && group.is_some_and(|group| plan[group].group_colocated) {
@@ -120,13 +120,13 @@ pub(super) fn with_clones(plan: &Ordered, rsc: RscIx) -> impl Iterator<Item = &C
     })
 }
 
-/// The role that a colocation demands of its primary, if that has roles.
+/// The role that a colocation requires of its primary, if the primary has roles.
 pub(super) fn role(plan: &Ordered, coloc: &Coloc) -> Option<Role> {
     let has_roles = subject::promotable(plan, coloc.primary).is_some();
     Some(coloc.primary_role).filter(|role| has_roles && *role >= Role::Unpromoted)
 }
 
-/// The nodes where the primary of a colocation is placed in the role that is demanded.
+/// The nodes where the primary of a colocation is placed in the required role.
 pub(super) fn hosts(plan: &Ordered, coloc: &Coloc) -> Vec<NodeIx> {
     let role = role(plan, coloc);
     let fits = |part: &RscIx| {
@@ -139,7 +139,7 @@ pub(super) fn hosts(plan: &Ordered, coloc: &Coloc) -> Vec<NodeIx> {
     by_name(plan, parts.filter_map(|part| plan[part].assigned_node()).collect())
 }
 
-/// The primary of a colocation, and where it is.
+/// Describes the primary of a colocation and its location.
 pub(super) fn primary_text(plan: &Ordered, coloc: &Coloc) -> String {
     let id = &plan[coloc.primary].id;
     let role = role(plan, coloc).map(|role| role.text().to_lowercase());

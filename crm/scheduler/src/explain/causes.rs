@@ -1,4 +1,4 @@
-//! What prevents a resource as a whole from running, being promoted or being managed.
+//! Node-independent causes that prevent a resource from running, being promoted or being managed.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use crate::constraints::Coloc;
 use crate::ordering::Ordered;
 use crate::status::Where;
 
-/// How far a chain of dependencies is followed.
+/// Maximum depth when following a chain of dependencies.
 const DEPTH_MAX: usize = 16;
 
 fn cause(text: String, change: Option<Change>) -> Fact {
     Fact { node: None, score: None, text, change }
 }
 
-/// What prevents `rsc` from running or being managed.
+/// The causes that prevent `rsc` from running or being managed.
 pub(super) fn of(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
     of_all(plan, &[rsc])
 }
 
-/// The same for several instances of a resource.
+/// The causes for several instances of a resource.
 pub(super) fn of_all(plan: &Ordered, instances: &[RscIx]) -> Vec<Fact> {
     let mut found = Vec::new();
     let mut causes = Causes { plan, seen: BTreeSet::new(), found: &mut found };
@@ -57,7 +57,7 @@ impl Causes<'_> {
         }
     }
 
-    /// A colocation with the promoted role of a clone in which no instance gets it.
+    /// Reports a colocation with the promoted role of a clone that has no promoted instance.
     fn lacks_promoted(&mut self, rsc: RscIx) {
         let plan = self.plan;
         let is_unmet = |coloc: &&Coloc| {
@@ -70,7 +70,7 @@ impl Causes<'_> {
                 coloc.id
             );
             self.add(text, None);
-            // Without their remedies: to lift a ban on promotion may promote outdated data.
+            // Omit the remedies: lifting a ban on promotion may promote stale data.
             for fact in of_promotion(plan, coloc.primary).into_iter().skip(1) {
                 self.add(format!("{primary}, {}", fact.told(plan)), None);
             }
@@ -164,7 +164,7 @@ impl Causes<'_> {
         self.add(text, Some(Change::Cleanup { rsc: id, node }));
     }
 
-    /// Follows the dependencies of a start that is not possible.
+    /// Follows the dependencies of an unrunnable start.
     fn waits(&mut self, rsc: RscIx, depth: usize) {
         let plan = self.plan;
         let Some(start) = plan.first_action(rsc, task::START, None) else { return };
@@ -208,7 +208,7 @@ impl Causes<'_> {
     }
 }
 
-/// Why no instance of a promotable clone will be promoted; empty if one will be.
+/// The reasons why no instance of a promotable clone will be promoted; empty if one will be.
 pub(super) fn of_promotion(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
     let Some(clone) = subject::promotable(plan, rsc) else { return Vec::new() };
     let parts = super::primitives(plan, clone);
@@ -267,7 +267,7 @@ fn owner_of(plan: &Ordered, rsc: RscIx, name: &str) -> Str {
     facts::configured(plan, rsc)
 }
 
-/// The impossible actions that `action` depends on, with their resources.
+/// The unrunnable actions that `action` depends on, with their resources.
 fn blockers(plan: &Ordered, action: ActionIx) -> Vec<(RscIx, String)> {
     let mut found: Vec<(RscIx, String)> = Vec::new();
     let mut open = vec![action];
@@ -307,7 +307,7 @@ fn top_by_config(plan: &Ordered, rsc: RscIx) -> RscIx {
     }
 }
 
-/// The id of a configured order between two resources or what they are part of.
+/// The id of a configured ordering between two resources or their ancestors.
 fn order_between(plan: &Ordered, first: RscIx, then: RscIx) -> Option<Str> {
     let family = |rsc: RscIx| {
         let mut ids = vec![facts::configured(plan, rsc)];

@@ -7,12 +7,12 @@ use cib_model::{
     ResourceDef, Str,
 };
 
-/// One change, smallest first: the order is that in which they are proposed.
+/// A change. Variants are ordered from smallest to largest, which is the order in which they are proposed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
-    /// Failures of a resource on a node are forgotten.
+    /// Clear the failures of a resource on a node.
     Cleanup { rsc: Str, node: Str },
-    /// The constraints that moves and bans of a resource left behind are removed.
+    /// Remove the constraints left by moves and bans of a resource.
     Clear { rsc: Str, id: Str },
     /// A resource is started.
     Enable(Str),
@@ -32,7 +32,7 @@ pub(super) enum Change {
     ConfirmDown(Str),
     /// The partition gets quorum back.
     Quorum,
-    /// A resource may move freely.
+    /// Remove a resource's stickiness.
     NoStickiness(Str),
     /// A constraint is removed.
     RemoveConstraint(Str),
@@ -88,7 +88,7 @@ impl Change {
         })
     }
 
-    /// Applies it to a model.
+    /// Applies the change to a model.
     pub(super) fn apply(&self, model: &mut Model) {
         match self {
             Change::Cleanup { rsc, node } => forget_failures(model, rsc, node),
@@ -146,8 +146,7 @@ fn prefer(rsc: &Str, node: &Str) -> Constraint {
     })
 }
 
-/// Whether a constraint has this id, or is one of the several that one with this id counts as, or
-/// has a set of this id.
+/// Whether a constraint has this id, was expanded from a constraint with this id, or has a set with this id.
 pub(super) fn is_of(constraint: &Constraint, id: &str) -> bool {
     let (own, sets) = match constraint {
         Constraint::Location(c) => (&c.id, &c.sets),
@@ -161,7 +160,7 @@ pub(super) fn is_of(constraint: &Constraint, id: &str) -> bool {
     &**own == id || one_rule || sets.iter().any(|s| s.id.as_deref() == Some(id))
 }
 
-/// A block that goes before all others.
+/// An attribute block that takes precedence over all others.
 fn first_block(pairs: Vec<Nvpair>) -> Block {
     Block { id: "".into(), score: cib_model::INFINITY, rule: None, pairs }
 }
@@ -178,7 +177,7 @@ fn set_meta(model: &mut Model, id: &str, name: &str, value: &str) {
             if found || !def.children.is_empty() {
                 let def = Arc::make_mut(def);
                 if found {
-                    // Of the two places the element's own attribute would count first.
+                    // Remove the element's own attribute, which would take precedence.
                     def.attrs.retain(|(n, _)| &**n != name);
                     override_pair(&mut def.meta, name, value);
                 }
@@ -193,7 +192,7 @@ fn set_node_attr(model: &mut Model, node: &Str, name: &str, value: &str) {
     for def in model.nodes.iter_mut().filter(|n| n.name == *node) {
         override_pair(&mut def.attrs, name, value);
     }
-    // A transient attribute of the name would go before the permanent one.
+    // A transient attribute of this name would override the permanent one.
     for state in model.node_states.iter_mut().filter(|s| s.name.as_ref() == Some(node)) {
         for block in state.transient.iter_mut().flat_map(|t| &mut t.0) {
             block.pairs.retain(|p| &*p.name != name);

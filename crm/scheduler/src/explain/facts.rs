@@ -9,16 +9,15 @@ use crate::constraints::RscTicket;
 use crate::ordering::Ordered;
 use crate::reasons::{Contribution, Reason};
 
-/// One fact.
 #[derive(Clone, Debug)]
 pub(super) struct Fact {
-    /// The node that it is about, if it is about one.
+    /// The node that the fact concerns, if any.
     pub(super) node: Option<NodeIx>,
-    /// What it adds to the score there.
+    /// The contribution to the score on that node.
     pub(super) score: Option<i32>,
     /// A description without a subject.
     pub(super) text: String,
-    /// The change that would remove it.
+    /// The change that would remove the fact.
     pub(super) change: Option<Change>,
 }
 
@@ -31,7 +30,7 @@ impl Fact {
         Line { score: self.score.map(sign), text: self.text.clone() }
     }
 
-    /// As a sentence of its own.
+    /// Formats the fact as a complete sentence.
     pub(super) fn told(&self, plan: &Ordered) -> String {
         let line = self.line();
         match (self.node, line.score) {
@@ -42,8 +41,8 @@ impl Fact {
     }
 }
 
-/// The primitive that stands for a resource on a node: where parts follow the first, the first;
-/// of a clone, the instance on the node, or one that has no node.
+/// The primitive that represents a resource on a node: a group's first member, or a clone's instance on that
+/// node, or else an unassigned instance.
 pub(super) fn leaf(plan: &Ordered, rsc: RscIx, node: NodeIx) -> RscIx {
     let r = &plan[rsc];
     let next = match r.variant {
@@ -77,10 +76,10 @@ pub(super) fn of_node(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
     let mut facts = of_state(plan, node);
     let mut seen: Vec<&Contribution> = Vec::new();
     let is_banned = plan[leaf].allowed.score(node).is_some_and(|score| score <= -INFINITY);
-    // A ban may have been taken back, because it would have left no node.
+    // A ban may have been reverted because it would have left no node.
     let counts = |c: &&Contribution| c.score != 0 && (is_banned || c.score > -INFINITY);
     for c in plan.reasons.of(leaf, node).filter(counts) {
-        // The same thing is said once; a group's members each add the stickiness of their own.
+        // Deduplicate: each member of a group adds its own stickiness.
         if seen.iter().any(|s| s.why == c.why && s.score == c.score) {
             continue;
         }
@@ -100,7 +99,7 @@ pub(super) fn strongest(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<Stri
     against.min_by_key(|f| f.score).map(|f| f.text)
 }
 
-/// Why a primitive without a node does not stay on the one where it is active.
+/// The reason why an unassigned primitive does not stay on its current node.
 pub(super) fn without_node(plan: &Ordered, rsc: RscIx, active: NodeIx) -> String {
     if plan[rsc].meta.get("target-role").and_then(Role::parse) == Some(Role::Stopped) {
         return words(plan, rsc, active, &Reason::TargetRole).0;
@@ -111,7 +110,7 @@ pub(super) fn without_node(plan: &Ordered, rsc: RscIx, active: NodeIx) -> String
     strongest(plan, rsc, active).unwrap_or_else(|| "no node can run it".to_owned())
 }
 
-/// The promotion score that the agent has set on a node, and by which name.
+/// The promotion score that the agent has set on a node, and the attribute's name.
 pub(super) fn promotion_score(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<(String, &str)> {
     let mut names = ["master", "promotion"].into_iter().flat_map(|prefix| {
         [format!("{prefix}-{}", configured(plan, rsc)), format!("{prefix}-{}", plan[rsc].id)]
@@ -142,7 +141,7 @@ pub(super) fn on_promoted_role(plan: &Ordered, clone: RscIx, node: NodeIx) -> Ve
     against.collect()
 }
 
-/// What counts against promoting an instance on a node. It is no part of the node's score.
+/// The reasons against promoting an instance on a node. They are not part of the node's score.
 pub(super) fn against_promotion(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Line> {
     let Some(clone) = super::subject::promotable(plan, rsc) else { return Vec::new() };
     let own = promotion_score(plan, rsc, node).and_then(|(name, value)| {
@@ -238,14 +237,14 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
     }
 }
 
-/// The id under which it is configured.
+/// The resource's configured id.
 pub(super) fn configured(plan: &Ordered, rsc: RscIx) -> Str {
     plan[rsc].def.id.clone()
 }
 
 fn configured_location<'a>(plan: &'a Ordered, id: &Str) -> Option<&'a cib_model::Location> {
     plan.model.constraints.iter().find_map(|c| match c {
-        // A rule is known by its own id.
+        // A rule is identified by its own id.
         Constraint::Location(l) => {
             let rule = l.rule.as_ref().is_some_and(|r| r.id == *id);
             (rule || is_of(c, id)).then_some(l)
@@ -264,7 +263,7 @@ fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Opti
         );
     };
     let id = &location.id;
-    // Names that the field's tools give to what a move or a ban makes.
+    // The id prefixes that standard tools use for move and ban constraints.
     if id.starts_with("cli-ban-") || id.starts_with("cli-prefer-") {
         let target = match &location.target {
             cib_model::LocationTarget::Resource(target) => target.clone(),
@@ -278,7 +277,7 @@ fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Opti
     (format!("location constraint {id}{rule}"), Some(Change::RemoveConstraint(id.clone())))
 }
 
-/// The resource, and all that it is part of.
+/// The resource and its ancestors.
 pub(super) fn ancestry(plan: &Ordered, rsc: RscIx) -> Vec<RscIx> {
     std::iter::successors(Some(rsc), |rsc| plan[*rsc].parent).collect()
 }
@@ -373,12 +372,12 @@ fn capacity(plan: &Ordered, rsc: RscIx, node: NodeIx) -> String {
     }
 }
 
-/// Whether it, or something that it is part of, is flagged.
+/// Whether the resource or one of its ancestors has the flag.
 pub(super) fn flagged(plan: &Ordered, rsc: RscIx, flag: RscFlags) -> bool {
     plan[rsc].is(flag) || plan[rsc].parent.is_some_and(|p| flagged(plan, p, flag))
 }
 
-/// Whether it is blocked by a failure.
+/// Whether the resource is blocked by a failure.
 pub(super) fn blocked(plan: &Ordered, rsc: RscIx) -> bool {
     flagged(plan, rsc, RscFlags::BLOCKED)
 }

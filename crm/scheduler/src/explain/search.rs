@@ -16,23 +16,23 @@ const TRIES_MAX: usize = 64;
 /// Maximum number of remedies reported.
 const REMEDIES_MAX: usize = 4;
 
-/// What would count as a different answer.
+/// The outcome that counts as a different answer.
 #[derive(Clone, Debug)]
 pub(super) enum Goal {
-    /// It runs somewhere.
+    /// The resource runs on any node.
     Somewhere,
-    /// It runs on this node.
+    /// The resource runs on this node.
     On(NodeIx),
-    /// It does not run on this node.
+    /// The resource does not run on this node.
     NotOn(NodeIx),
-    /// It runs on other nodes than these.
+    /// The resource runs on a different set of nodes.
     Otherwise(Vec<NodeIx>),
     /// An instance is promoted.
     Promoted,
 }
 
 impl Goal {
-    /// Whether a plan reaches it. Node numbers are the same in all plans of one configuration.
+    /// Whether a plan meets the goal. Node indices are the same in all plans of one configuration.
     fn is_met(&self, subject: &Subject<'_>) -> bool {
         let runs = subject.runs_on();
         match self {
@@ -44,18 +44,18 @@ impl Goal {
         }
     }
 
-    /// Whether to report how to reach it. A resource that runs as it should needs no remedy.
+    /// Whether to report remedies. A resource that runs as intended needs none.
     fn needs_remedy(&self) -> bool {
         !matches!(self, Goal::NotOn(_) | Goal::Otherwise(_))
     }
 }
 
-/// What was found.
+/// The search result.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// Changes that alter the answer on their own.
     pub(super) single: BTreeSet<Change>,
-    /// The same in words, or the one smallest set of changes where none does on its own.
+    /// Descriptions of those changes, or of the smallest sufficient set if no single change suffices.
     pub(super) remedies: Vec<Remedy>,
 }
 
@@ -149,7 +149,7 @@ fn is_part(plan: &Ordered, rsc: RscIx, of: &str) -> bool {
 
 type Placement = BTreeMap<Str, (Option<Str>, Role)>;
 
-/// Where each primitive is to run.
+/// The planned node of each primitive.
 fn placement(plan: &Ordered) -> Placement {
     let primitives = (0..plan.rscs.len() as u32).map(RscIx);
     let primitives = primitives.filter(|r| plan[*r].variant == Variant::Primitive);

@@ -1,4 +1,4 @@
-//! What a question is about, where that is now, and where it is once the plan has been carried out.
+//! The resource to explain, with its current and planned locations.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// The part that stands for it on a node.
+    /// The part that represents the resource on a node.
     pub(super) fn on(&self, node: NodeIx) -> RscIx {
         facts::instance(self.plan, &self.parts, node).unwrap_or(self.parts[0])
     }
@@ -61,17 +61,18 @@ impl<'a> Subject<'a> {
         self.nodes(runs_on)
     }
 
-    /// Where it is active afterwards, including where it should stop and cannot.
+    /// The nodes where the resource is active after the plan, including those where it should stop but
+    /// cannot.
     pub(super) fn afterwards(&self) -> Vec<NodeIx> {
         self.nodes(afterwards)
     }
 
-    /// Where an instance of its clone is promoted afterwards.
+    /// The nodes where an instance of the resource's clone is promoted after the plan.
     pub(super) fn promoted(&self) -> Vec<NodeIx> {
         promoted(self.plan, self.parts[0], is_promoted_afterwards)
     }
 
-    /// What it does now, and what becomes of it.
+    /// Describes the resource's current state and planned outcome.
     pub(super) fn verdict(&self) -> String {
         let (plan, id) = (self.plan, &self.name);
         let (now, then, runs) = (self.active(), self.afterwards(), self.runs_on());
@@ -97,7 +98,7 @@ impl<'a> Subject<'a> {
         text
     }
 
-    /// The parts of which a verdict about the whole would give a wrong picture.
+    /// Describes the parts whose outcome differs from the overall verdict.
     fn exceptions(&self) -> String {
         let plan = self.plan;
         let mut sentences: Vec<String> = Vec::new();
@@ -136,7 +137,7 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Whether the plan has this action on a node, and can carry it out.
+/// Whether the plan has this action on a node, and it is runnable.
 fn will(plan: &Ordered, rsc: RscIx, node: NodeIx, is_meant: impl Fn(ActionIx) -> bool) -> bool {
     plan[rsc].actions.iter().any(|action| {
         let a = &plan[*action];
@@ -167,7 +168,7 @@ fn stays(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
     !(is_stopped && will(plan, rsc, node, |a| plan[a].task == task::STOP))
 }
 
-/// Where a resource runs once the plan is carried out: assigned, and able to start.
+/// The nodes where a resource runs after the plan: assigned, and able to start.
 pub(super) fn runs_on(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
     collect(plan, rsc, |p| {
         let r = &plan[p];

@@ -1,4 +1,4 @@
-//! Explanations as text for people.
+//! Renders explanations as text.
 
 use std::fmt;
 
@@ -57,7 +57,7 @@ fn remedy_lines(remedy: &Remedy) -> Vec<String> {
     lines
 }
 
-/// Actions as lines, what is done and why in columns.
+/// Formats actions one per line, with the action and its reason in columns.
 pub fn action_lines(actions: &[ActionReason]) -> String {
     let what = |a: &ActionReason| match &a.node {
         Some(node) => format!("{} on {node}", a.action),

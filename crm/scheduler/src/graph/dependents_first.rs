@@ -33,7 +33,7 @@ impl Graph<'_> {
             if stops.is_empty() {
                 continue;
             }
-            // A stop that is never carried out must not block more than it does anyway.
+            // A stop that will never run must not block additional actions.
             let doable = doable.get_or_insert_with(|| self.transition.doable());
             stops.retain(|stop| doable.contains(stop));
             for (rsc, down) in followers(&orders, *first) {
@@ -73,7 +73,7 @@ impl Graph<'_> {
     }
 }
 
-/// What is ordered after `first`, directly or indirectly.
+/// The tasks that are ordered after `first`, directly or indirectly.
 fn followers(orders: &BTreeMap<Task, Vec<Task>>, first: Task) -> BTreeSet<Task> {
     let (mut found, mut todo) = (BTreeSet::new(), vec![first]);
     while let Some(at) = todo.pop() {

@@ -45,7 +45,7 @@ struct Table<'n> {
     shared: &'n mut Shared,
     /// Sorted by name.
     named: Vec<(Str, Str)>,
-    /// Those whose names are not valid for XML attributes.
+    /// Attributes whose names are not valid XML names.
     other: Vec<(Str, Str)>,
 }
 
@@ -336,7 +336,7 @@ impl Graph<'_> {
         guests
     }
 
-    /// Remote nodes whose executors have to be told that they enter or leave maintenance.
+    /// Remote nodes whose executors must be notified that they enter or leave maintenance.
     pub(super) fn maintenance_changes(&self) -> Vec<(Str, bool)> {
         let remote = self.node_order.iter().copied().filter(|n| self.is_remote_kind(*n));
         remote
@@ -345,7 +345,7 @@ impl Graph<'_> {
             .collect()
     }
 
-    /// The cluster node through which an action on a remote node is carried out.
+    /// The connection host through which an action on a remote node is executed.
     fn router_of(&self, action: ActionIx) -> Option<NodeIx> {
         let a = &self[action];
         let node = a.node.filter(|n| a.task != task::STONITH && self.is_remote_kind(*n))?;

@@ -1,4 +1,4 @@
-//! Nodes that cannot leave although they were asked to.
+//! Nodes whose shutdown is blocked.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use super::Graph;
 use crate::base::{ActionFlags, ActionIx, RscFlags, RscIx, task};
 
 impl Graph<'_> {
-    /// Nodes that this plan does not let leave, because resources there have to stop first and the
-    /// cluster may not stop them: each with the reason.
+    /// Nodes whose shutdown this plan blocks because their resources must stop first but may not be stopped,
+    /// each with the reason.
     pub(super) fn detained(&self) -> Vec<(Str, Str)> {
         let all = (0..self.actions.len()).map(|at| ActionIx(at as u32));
         let leaving = all.filter(|action| self[*action].task == task::DO_SHUTDOWN);
@@ -22,13 +22,13 @@ impl Graph<'_> {
         leaving.filter_map(reason).collect()
     }
 
-    /// The resources because of which an action will not be carried out.
+    /// The resources that prevent an action from being executed.
     fn obstacles(&self, action: ActionIx) -> BTreeSet<RscIx> {
         let is_planned = |action: ActionIx| self[action].is(ActionFlags::ADDED_TO_GRAPH);
         let (mut todo, mut seen) = (vec![action], BTreeSet::from([action]));
         let mut found = BTreeSet::new();
         while let Some(action) = todo.pop() {
-            // A planned action waits for its inputs; another one is not possible without something.
+            // Follow the inputs of a planned action, or the unrunnable prerequisites of an unplanned one.
             let needs = self[action].before.iter().filter(|rel| match is_planned(action) {
                 true => rel.graphed,
                 false => !self[rel.action].is(ActionFlags::RUNNABLE),

@@ -43,7 +43,7 @@ impl Graph<'_> {
                 continue;
             }
             for demotion in self.operations(demotion) {
-                // They have begun, so they cannot wait for the next promotion.
+                // These starts are in flight, so they cannot wait for the next promotion.
                 let later = self.transition.waiting_for(demotion);
                 let synapses = self.transition.synapses.iter_mut();
                 for start in synapses.filter(|synapse| starts.contains(&synapse.action.id)) {
@@ -54,7 +54,7 @@ impl Graph<'_> {
         }
     }
 
-    /// Settles the flags of a clone's own actions, and creates its notifications.
+    /// Finalizes the flags of a clone's own actions, and creates its notifications.
     pub(super) fn finish_clone(&mut self, clone: RscIx) {
         for action in self[clone].actions.clone().into_iter().rev() {
             self.action_flags(action, None);
@@ -77,7 +77,7 @@ impl Graph<'_> {
 
     fn marks_completion(&self, action: ActionIx) -> bool {
         let a = &self[action];
-        // The last is for a set with `require-all="false"`, or for `clone-min`.
+        // The last condition covers sets with `require-all="false"`, and `clone-min`.
         matches!(a.task, task::RUNNING | task::PROMOTED) || a.required_runnable_before > 0
     }
 }

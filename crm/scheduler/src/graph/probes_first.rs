@@ -1,8 +1,9 @@
-//! Lets stops of healthy resources wait for the probes of the same plan.
+//! Orders stops of healthy resources after the probes of the same plan.
 //!
-//! A plan assumes that a resource is inactive wherever it has yet to be probed. After a daemon restart or a refresh
-//! that is wrong, and the plan would restart dependents, or move resources to a node that only looks empty. The
-//! first probe that finds something aborts the plan, so nothing that waits for the probes is ever carried out in error.
+//! A plan assumes that a resource is inactive wherever it has yet to be probed. After a daemon restart or a
+//! refresh that is wrong, and the plan would restart dependents, or move resources to a node that only looks
+//! empty. The first probe that finds an active resource aborts the plan, so no action that waits for the
+//! probes is executed in error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,7 @@ impl Graph<'_> {
         action.task == task::MONITOR && action.interval == 0
     }
 
-    /// The actions that no result of a probe can make unnecessary, with all that they wait for.
+    /// The actions that no probe result can make unnecessary, and their dependencies.
     fn urgent_actions(&self) -> BTreeSet<u32> {
         let synapses = &self.transition.synapses;
         let by_id: BTreeMap<u32, &Synapse> = synapses.iter().map(|s| (s.action.id, s)).collect();
@@ -65,7 +66,7 @@ impl Graph<'_> {
     }
 }
 
-/// Whether an action takes a resource out of service, or announces that.
+/// Whether an action takes a resource out of service, or is a notification about that.
 fn interrupts(synapse: &Synapse) -> bool {
     let action = &synapse.action;
     let operation = match &*action.operation {

@@ -1,4 +1,4 @@
-//! What is colocated with something that cannot start cannot start either.
+//! Blocks resources that are colocated with a resource that cannot start.
 
 use cib_model::{INFINITY, Role};
 

@@ -1,4 +1,4 @@
-//! Which other actions an action has to wait for.
+//! Determines the graph inputs of an action.
 
 use super::Ordered;
 use crate::base::{Action, ActionFlags, ActionIx, OrderFlags, RscFlags, task};
@@ -102,7 +102,7 @@ impl Ordered {
         found
     }
 
-    /// Whether an action has to be carried out and can be.
+    /// Whether an action is required and can be executed.
     pub(crate) fn belongs_in_graph(&self, action: ActionIx) -> bool {
         let a = &self[action];
         if !is_wanted(a) {

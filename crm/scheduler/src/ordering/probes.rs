@@ -109,7 +109,7 @@ impl Ordered {
         }
     }
 
-    /// Orders what waits for a stop after the probe too, as the probe may lead to that stop.
+    /// Orders the dependents of a stop after the probe too, because the probe may lead to that stop.
     fn order_probes_like_stops(&mut self, orderings: &[Ordering]) {
         for order in orderings {
             let Some(rsc1) = order.rsc1 else { continue };

@@ -1,4 +1,4 @@
-//! Relates the actions that orders are about.
+//! Resolves orderings to relations between actions.
 
 use cib_model::Role;
 use smallvec::smallvec;
@@ -115,8 +115,8 @@ impl Ordered {
         may_loop && self.graph_has_loop(action, action, i)
     }
 
-    /// Whether a stop is ordered after a probe that waits for unfencing. The unfencing in turn waits for the stops on
-    /// its node. In such a loop the probe gives way: it only might have made the stop unnecessary.
+    /// Whether a stop is ordered after a probe that waits for unfencing, which in turn waits for the stops on
+    /// its node. This cycle is broken at the probe, which could only have made the stop unnecessary.
     fn stops_after_unfenced_probe(&self, action: ActionIx, first: ActionIx) -> bool {
         let (then, probe) = (&self[action], &self[first]);
         let is_unfencing =

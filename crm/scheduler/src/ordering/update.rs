@@ -1,4 +1,4 @@
-//! How relations change the flags of the actions that they relate.
+//! Propagates action flags along relations.
 
 use cib_model::Role;
 

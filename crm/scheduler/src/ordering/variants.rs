@@ -22,13 +22,13 @@ impl Changed {
     }
 }
 
-/// The flags of a clone's action as they follow from those of its instances, for as long as no action changes. A
-/// clone is related to each instance, and finding them out for each relation means a look at all instances.
+/// Cache of a clone action's flags as derived from its instances; valid until any action changes. A clone is
+/// related to each instance, and recomputing the flags for each relation would scan all instances.
 pub(super) struct PartFlags {
-    /// `Status::action_changes` when they were found out.
+    /// The value of `Status::action_changes` when the flags were computed.
     as_of: u64,
     all: ActionFlags,
-    /// As they apply to one node, by node.
+    /// The per-node flags.
     on: Vec<ActionFlags>,
 }
 
@@ -135,7 +135,7 @@ impl Ordered {
         };
         for instance in &self[clone].children {
             let parts = self[*instance].actions.iter().rev().map(|part| &self[*part]);
-            // Only the newest one counts, also on each node.
+            // Only the newest action applies, both overall and per node.
             let mut nodes = Places::new();
             for (i, part) in parts.filter(|part| part.task == wanted).enumerate() {
                 if i == 0 {

@@ -1,4 +1,4 @@
-//! The graph in the language of Graphviz.
+//! Graphviz DOT output.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use crate::base::{ActionFlags, ActionIx, OrderFlags, RscFlags, task};
 use crate::graph::number;
 use crate::ordering::Ordered;
 
-/// The name of an action in a drawing.
+/// The label of an action.
 fn name_of(ordered: &Ordered, action: ActionIx) -> String {
     let a = &ordered[action];
     let host = match a.node {
@@ -41,9 +41,9 @@ fn name_of(ordered: &Ordered, action: ActionIx) -> String {
     }
 }
 
-/// The whole drawing.
+/// Renders the whole graph.
 ///
-/// `all` includes optional actions and unmanaged resources; `numbers` adds the numbers of actions.
+/// `all` includes optional actions and unmanaged resources; `numbers` adds the action numbers.
 pub(super) fn write(ordered: &Ordered, all: bool, numbers: bool) -> String {
     let mut out = String::from(" digraph \"g\" {\n");
     let mut shown = vec![false; ordered.actions.len()];

@@ -1,4 +1,4 @@
-//! The plan in words: one line for each change.
+//! The transition summary: one line per change.
 
 use cib_model::{Role, Str};
 
@@ -16,7 +16,7 @@ pub struct Change {
     pub resource: Option<Str>,
     /// Role before and after.
     pub roles: (Role, Role),
-    /// Whether the roles are worth mentioning: one of them is promoted.
+    /// Whether to display the roles, because one of them is promoted.
     pub roles_matter: bool,
     /// The node where the resource was, or the node that is changed.
     pub from: Option<String>,
@@ -24,14 +24,14 @@ pub struct Change {
     pub to: Option<String>,
     /// The reason for the change.
     pub reason: Option<Str>,
-    /// The clone of which all instances have to start or stop first, if that is why.
+    /// The clone whose instances must all start or stop first, if that is the reason.
     pub awaits: Option<Str>,
-    /// Whether it cannot be done.
+    /// Whether the change is blocked.
     pub blocked: bool,
 }
 
 impl Change {
-    /// Whether it stops or demotes a resource that is active, if only for a moment. A live migration does not.
+    /// Whether the change stops or demotes an active resource, even briefly. A live migration does not.
     pub fn interrupts(&self) -> bool {
         let interrupting = ["Stop", "Move", "Restart", "Recover", "Demote", "Re-promote"];
         self.resource.is_some() && !self.blocked && interrupting.contains(&self.what.as_str())
@@ -279,7 +279,7 @@ impl<'a> Summary<'a> {
     }
 }
 
-/// Whether the roles before and after are worth mentioning.
+/// Whether to display the roles before and after.
 fn role_matters((before, after): (Role, Role)) -> bool {
     before > Role::Started || after > Role::Unpromoted
 }

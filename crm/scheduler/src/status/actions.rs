@@ -1,4 +1,4 @@
-//! Actions: how all phases create, find and relate them.
+//! Functions with which all phases create, find and relate actions.
 
 mod create;
 mod fencing;
@@ -23,9 +23,9 @@ impl Status {
         let known = |list: &[Rel], other: ActionIx| {
             list.iter().any(|r| r.action == other && r.flags.intersects(flags))
         };
-        // Flags at `then` may have been cleared since, so those at `first` decide. But a relation
-        // that is missing at `then` is missing here too, which is quicker to check for fencing
-        // actions: they have hundreds of relations.
+        // The flags stored at `then` may have been cleared since, so the list at `first` is authoritative.
+        // But a relation that is missing at `then` is also missing at `first`, which is faster to check for
+        // fencing actions with their hundreds of relations.
         let (after, before) = (&self[first].after, &self[then].before);
         let new = before.len() < after.len() && !before.iter().any(|rel| rel.action == first);
         if !new && known(after, then) {

@@ -17,7 +17,7 @@ const REMOTE_PORT: &str = "3121";
 /// Key of the remote executor, both on the host and in the container.
 const REMOTE_KEY: &str = "/etc/pacemaker/authkey";
 
-/// Folder on the host for the logs of containers.
+/// Host directory for container logs.
 const LOG_DIR: &str = "/var/log/pacemaker/bundles";
 
 /// Default command of the container.

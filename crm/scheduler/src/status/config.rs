@@ -1,36 +1,36 @@
-//! How to plan: flags of the caller, and cluster options as the planner needs them.
+//! Planning settings: the caller's flags, and the cluster options that the planner uses.
 
 use cib_model::{HealthScores, Model, NoQuorumPolicy, Str, Time};
 
-/// How to plan, and what to note on the way.
+/// Planning modes and diagnostic options.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanFlags {
-    /// Note scores.
+    /// Record scores as notes.
     pub show_scores: bool,
-    /// Note the capacity of nodes and the utilization of resources.
+    /// Record node capacity and resource utilization as notes.
     pub show_utilization: bool,
     /// Secrets may have been removed from the CIB: ignore changed digests of secret parameters.
     pub sanitized: bool,
-    /// The plan is for a running cluster. Operations recorded as pending continue while it is carried
-    /// out: a stop or demotion that is no longer wanted is undone afterwards, and actions that depend
-    /// on a promotion wait for it. A remote node is connected to another member only once the former
-    /// one is fenced, which could still start something there, and nothing but connections is migrated
-    /// to or from remote nodes. One that has lost its connection does not go on shutting down, and
-    /// is fenced only once, even if nobody can connect to it afterwards. Without
-    /// quorum, no node is unfenced. No instance is promoted before all connected nodes have been asked
-    /// whether they have one that is.
+    /// The plan is for a running cluster:
+    /// - Pending operations continue while it is executed. A stop or demotion that is no longer wanted is
+    ///   undone afterwards, and actions that depend on a promotion wait for it.
+    /// - A remote node is reconnected elsewhere only after its former connection host is fenced, which could
+    ///   still start something there. Only connections are migrated to or from remote nodes.
+    /// - A remote node that has lost its connection does not continue its shutdown, and is fenced only once,
+    ///   even if it stays unreachable.
+    /// - No node is unfenced without quorum.
+    /// - No instance is promoted until all connected nodes have been probed for a promoted instance.
     pub under_way: bool,
 }
 
 impl PlanFlags {
-    /// For plans that a running cluster carries out.
+    /// Flags for plans that a running cluster executes.
     pub fn to_carry_out() -> PlanFlags {
         PlanFlags { under_way: true, ..PlanFlags::default() }
     }
 }
 
-/// `placement-strategy`: how to choose between nodes with equal scores, and whether capacity
-/// counts.
+/// `placement-strategy`: how to choose between nodes with equal scores, and whether capacity is considered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Placement {
     Default,
@@ -64,9 +64,9 @@ pub(crate) struct Config {
     pub(crate) sanitized: bool,
     /// See [`crate::PlanFlags::under_way`].
     pub(crate) under_way: bool,
-    /// Whether to note scores.
+    /// Whether to record scores as notes.
     pub(crate) show_scores: bool,
-    /// Whether to note capacities and utilization.
+    /// Whether to record capacities and utilization as notes.
     pub(crate) show_utilization: bool,
     pub(crate) no_quorum: NoQuorumPolicy,
     pub(crate) fence_action: Str,

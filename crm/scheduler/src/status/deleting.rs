@@ -1,14 +1,14 @@
 //! Resources that are stopped because they are about to be deleted.
 //!
-//! The request is a transient node attribute, so it is no change of the configuration: the deletion remains
-//! one entry in the history, and undoing it restores a resource that starts.
+//! The request is a transient node attribute rather than a configuration change, so the deletion remains one
+//! entry in the history, and undoing it restores a resource that starts.
 
 use cib_model::Str;
 
 use super::Status;
 use crate::base::RscIx;
 
-/// Followed by the id of a top-level resource, the name of a transient attribute of any node. Its value is the time
+/// Prefix of a transient attribute on any node; the id of a top-level resource follows. The value is the time
 /// until which the resource is kept stopped, in seconds since the epoch.
 pub const DELETING: &str = "#deleting-";
 

@@ -115,7 +115,7 @@ impl Status {
         Digests { matches, all: digest, secure, restart }
     }
 
-    /// The digest without secret parameters. `digest` is that of `all`, and returned if none are
+    /// The digest without secret parameters. `digest` is the digest of `all`, and is returned if none are
     /// secret.
     fn secure_digest(
         &self,
@@ -177,7 +177,7 @@ impl Status {
         let restart_differs = match (&found.restart, op.restart_digest()) {
             (Some(_), _) if expired => true,
             (Some(now), Some(then)) => **now != *then,
-            // An operation that has no result yet has no such digest, whatever an earlier one had.
+            // An operation without a result has no restart digest, even if an earlier one had.
             _ => false,
         };
         found.matches = if restart_differs {

@@ -53,9 +53,9 @@ impl Status {
         expired && !(h.interval_ms == 0 && h.task == "monitor" && harmless)
     }
 
-    /// Whether a failure does not expire, as that of a remote connection until its node is fenced.
+    /// Whether a failure is exempt from expiry, like that of a remote connection until its node is fenced.
     fn ignores_timeout(&self, h: &History) -> bool {
-        // Somebody has to decide first which cluster the remote node belongs to.
+        // An operator must first decide which cluster the remote node belongs to.
         if self[h.rsc].is(RscFlags::REMOTE_CONNECTION) && self.op(h.op).is_fence_held() {
             return true;
         }

@@ -8,7 +8,7 @@ use crate::base::{ActionIx, NodeIx, RscFlags, RscIx, task};
 /// Prefixes of the node attributes for failures: their number, and the time of the last one.
 pub(crate) const FAILURES: [&str; 2] = ["fail-count-", "last-failure-"];
 
-/// Which failures count.
+/// Selects the failures to count.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Count {
     /// Exclude expired failures.
@@ -18,7 +18,7 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    /// Only what has not expired.
+    /// Only unexpired failures.
     pub(crate) const EFFECTIVE: Count = Count { effective: true, launched: false };
 }
 

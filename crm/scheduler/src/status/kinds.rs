@@ -1,4 +1,4 @@
-//! What kind a resource is, and what it is a part of.
+//! Resource kinds and ancestry.
 
 use cib_model::{Role, Str, is_true};
 
@@ -30,7 +30,7 @@ impl Status {
         rsc.is_some_and(|r| self.is_clone(r) && self[r].is(RscFlags::UNIQUE))
     }
 
-    /// The outermost resource that it is part of. Bundles are ignored unless `with_bundle`.
+    /// The resource's outermost ancestor. Bundles are ignored unless `with_bundle`.
     pub(crate) fn top_of(&self, rsc: RscIx, with_bundle: bool) -> RscIx {
         let mut top = rsc;
         while let Some(parent) = self[top].parent {
@@ -42,12 +42,12 @@ impl Status {
         top
     }
 
-    /// The outermost resource that it is part of, ignoring bundles.
+    /// The resource's outermost ancestor, ignoring bundles.
     pub(crate) fn outermost(&self, rsc: RscIx) -> RscIx {
         self.top_of(rsc, false)
     }
 
-    /// Whether it is a bundle or part of one.
+    /// Whether the resource is a bundle or part of one.
     pub(crate) fn is_bundled(&self, rsc: RscIx) -> bool {
         self.is_bundle(self.top_of(rsc, true))
     }
@@ -77,7 +77,7 @@ impl Status {
         }
     }
 
-    /// Its id for messages: without the number for anonymous instances.
+    /// The id for messages: without the number for anonymous instances.
     pub(crate) fn printable_id(&self, rsc: RscIx) -> &Str {
         if self[rsc].is(RscFlags::UNIQUE) { &self[rsc].id } else { &self[rsc].def.id }
     }

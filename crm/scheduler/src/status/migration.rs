@@ -41,9 +41,8 @@ impl Status {
         self.ops_of(node, &id).into_iter().all(|o| self.op(o).rc.is_none_or(|rc| rc == 193))
     }
 
-    /// Whether something other than a monitor was done after `op`. Where plans are made while
-    /// operations are pending, a pending stop does not count: the node may never have been told, so
-    /// the resource may still be there.
+    /// Whether an operation other than a monitor ran after `op`. In a running cluster, a pending stop does
+    /// not count: the node may never have received it, so the resource may still be there.
     fn acted_after(&self, rsc: &str, node: &str, op: OpRef) -> bool {
         if self.history_of(node, rsc).count() != 1 {
             return false;
@@ -74,7 +73,7 @@ impl Status {
         self.acted_after(rsc, node, op) || self.not_running_after(rsc, node, op)
     }
 
-    /// Source and target of a migration, if the record makes sense.
+    /// Source and target of a migration, if the record is valid.
     fn migration_nodes(&mut self, h: &History, at_source: bool) -> Option<(Str, Str)> {
         let op = self.op(h.op);
         let (source, target) = (op.migrate_source()?, op.migrate_target()?);
@@ -101,7 +100,7 @@ impl Status {
             return;
         }
         if from_rc == 0 && from_status == 0 {
-            // It runs on the target, but has not been stopped on the source yet.
+            // The resource runs on the target, but has not been stopped on the source yet.
             self[h.rsc].orig_role = Role::Stopped;
             self[h.rsc].dangling_sources.push(h.node);
             return;
@@ -131,8 +130,8 @@ impl Status {
         }
     }
 
-    /// Whether nothing may be done with what may be on a lost node: a partition without quorum cannot
-    /// have that node fenced, and `freeze` lets it restart what it already runs.
+    /// Whether resources that may be on a lost node must be left alone: a partition without quorum cannot
+    /// fence that node, and `freeze` would let it restart resources that it already runs.
     fn is_frozen(&self) -> bool {
         let frozen = !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze;
         self.config.under_way && frozen
@@ -148,7 +147,7 @@ impl Status {
         self[rsc].clear(RscFlags::MIGRATABLE);
     }
 
-    /// Has these resources stopped on both nodes of their unfinished migrations.
+    /// Stops these resources on both nodes of their unfinished migrations.
     pub(crate) fn abandon_migrations(&mut self, rscs: &[RscIx]) {
         for rsc in rscs {
             self[*rsc].clear(RscFlags::MIGRATABLE);
@@ -160,7 +159,7 @@ impl Status {
         self[h.rsc].orig_role = Role::Started;
         let is_there = self.find_node(&target).is_some_and(|node| self[node].online);
         if !is_there && self.is_frozen() {
-            // It may have arrived although the agent has reported a failure.
+            // The resource may have arrived although the agent reported a failure.
             self[h.rsc].set(RscFlags::BLOCKED);
         }
         let id = self[h.rsc].id.clone();

@@ -107,7 +107,7 @@ impl Status {
         }
     }
 
-    /// The time since when a node is a member, 0 if it is not, -1 if unknown.
+    /// The time at which a node became a member; 0 if it is not one, -1 if unknown.
     fn when_member(&self, state: &NodeState) -> i64 {
         match state.in_ccm.as_deref() {
             None => -1,
@@ -234,8 +234,8 @@ impl Status {
         self.config.fencing_enabled || self.config.shutdown_lock || self[node].online
     }
 
-    /// Whether a remote node was shutting down when its connection ended. Then it is connected again, as
-    /// something may still run there. (Pacemaker fences it.)
+    /// Whether a remote node was shutting down when its connection ended. Such a node is reconnected, because
+    /// resources may still run there. (Pacemaker fences it.)
     fn was_leaving(&self, node: NodeIx) -> bool {
         let asked = self.config.under_way && self.shutdown_requested(node);
         let Some(connection) = self[node].remote.filter(|_| asked) else { return false };

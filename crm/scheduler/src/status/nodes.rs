@@ -1,4 +1,4 @@
-//! Nodes: created from the configuration, and what can be said about each of them.
+//! Creates nodes from the configuration, and answers queries about them.
 
 use cib_model::{
     Attrs, NoQuorumPolicy, NodeType, Role, RuleInput, Str, eq_ci, numeric_cmp, scan_int,
@@ -10,7 +10,7 @@ use super::places::Where;
 use crate::base::{Node, NodeIx, NodeKind, RscFlags, RscIx, Table};
 
 impl Status {
-    /// A node to change: later phases can only read it.
+    /// Mutable access to a node; later phases can only read it.
     pub(super) fn node_mut(&mut self, node: NodeIx) -> &mut Node {
         &mut self.nodes.edit()[node.at()]
     }
@@ -130,7 +130,7 @@ impl Status {
         by_id.or_else(|| name.and_then(|name| self.find_node(name)))
     }
 
-    /// Whether it is a remote or guest node.
+    /// Whether the node is a remote or guest node.
     pub(crate) fn is_remote_kind(&self, node: NodeIx) -> bool {
         self[node].kind == NodeKind::Remote
     }
@@ -140,12 +140,12 @@ impl Status {
         self[node].remote.filter(|_| self.is_remote_kind(node)).and_then(|r| self[r].launcher)
     }
 
-    /// Whether it is a guest node: one that runs in a resource of the cluster.
+    /// Whether the node is a guest node: one that runs in a resource of the cluster.
     pub(crate) fn is_guest(&self, node: NodeIx) -> bool {
         self.node_launcher(node).is_some()
     }
 
-    /// Whether it is a remote node, but not a guest.
+    /// Whether the node is a remote node, but not a guest.
     pub(crate) fn is_remote(&self, node: NodeIx) -> bool {
         self.is_remote_kind(node) && !self.is_guest(node)
     }
@@ -154,9 +154,8 @@ impl Status {
         self.is_guest(node) && self[node].remote.is_some_and(|r| self.is_bundled(r))
     }
 
-    /// Whether nothing is wrong with a guest node except that the member is gone, or has restarted, that
-    /// was connected to it. The next connection tells what runs there. (Pacemaker restarts the resource
-    /// that the guest runs in.)
+    /// Whether a guest node's only problem is that its connection host was lost or has restarted. The next
+    /// connection probes the guest. (Pacemaker restarts the resource that the guest runs in.)
     pub(crate) fn lacks_only_connection(&self, node: NodeIx) -> bool {
         let known = self[node].remote.filter(|_| self.config.under_way && self[node].connected);
         let Some(connection) = known else { return false };
@@ -233,15 +232,15 @@ impl Status {
         true
     }
 
-    /// Whether nodes may be given access to shared storage. Without quorum, this partition may have been cut
-    /// off from it, and what still runs here must not write beside those who use it now.
+    /// Whether nodes may be given access to shared storage. Without quorum, this partition may have been
+    /// fenced from it, and its resources must not write concurrently with the current users.
     pub(crate) fn may_unfence(&self) -> bool {
         let c = &self.config;
         !c.under_way || c.quorate || c.no_quorum == NoQuorumPolicy::Ignore
     }
 }
 
-/// Capacities or needs as numbers. Invalid values count as 0.
+/// Parses capacity or utilization values. Invalid values count as 0.
 pub(crate) fn capacity(attrs: &Attrs) -> Vec<(Str, i32)> {
     let number = |v: &str| scan_int(v).unwrap_or(0).clamp(i32::MIN.into(), i32::MAX.into()) as i32;
     attrs.iter().map(|(n, v)| (n.clone(), number(v))).collect()

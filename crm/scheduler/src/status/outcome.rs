@@ -22,10 +22,10 @@ pub(crate) struct History {
     pub(crate) rc: i32,
     pub(crate) status: ExecStatus,
     is_probe: bool,
-    /// Whether it is a failed probe that means "not running", see
+    /// Whether this is a failed probe that means "not running"; see
     /// [`cib_model::HistoryOp::is_masked_probe_failure`].
     masked: bool,
-    /// Whether it is the entry for an operation's last failure (`ID_last_failure_0`).
+    /// Whether this is the entry for an operation's last failure (`ID_last_failure_0`).
     pub(super) last_failure: bool,
 }
 
@@ -445,7 +445,8 @@ impl Status {
             "promote" => self[h.rsc].orig_role = Role::Promoted,
             "stop" => {
                 self[h.rsc].pending_stops.push(h.node);
-                // A refresh has erased its start, and the stop still has to precede those of its dependencies.
+                // A refresh has erased the resource's start, and its stop must still precede the stops of its
+                // dependencies.
                 if self.config.under_way && self[h.rsc].orig_role == Role::Unknown {
                     self.set_active(h.rsc);
                 }

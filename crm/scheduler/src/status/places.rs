@@ -1,4 +1,4 @@
-//! Where resources are and will be, and in which role.
+//! Current and planned locations and roles of resources.
 
 use cib_model::Role;
 use smallvec::SmallVec;
@@ -9,7 +9,7 @@ use crate::base::{NodeIx, RscFlags, RscIx, Variant};
 /// Nodes of a resource or of its parts: usually one.
 pub(crate) type Places = SmallVec<[NodeIx; 4]>;
 
-/// Which nodes of a resource to look at.
+/// Selects which of a resource's nodes to query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Where {
     Current,

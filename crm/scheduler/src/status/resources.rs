@@ -12,8 +12,8 @@ use super::nodes::capacity;
 use crate::base::{MultiplyActive, Rsc, RscFlags, RscIx, Variant, merge_sort};
 use crate::reasons::Reason;
 
-/// The largest number of instances that are created for a clone or bundle: more than the nodes can
-/// hold, but not so many that a typing error in the configuration exhausts the memory.
+/// Maximum number of instances created for a clone or bundle: more than the nodes can hold, but few enough
+/// that a typo in the configuration cannot exhaust memory.
 pub(super) fn instance_limit(nodes: usize, per_node: i32) -> i32 {
     let room = i32::try_from(nodes).unwrap_or(i32::MAX).saturating_mul(per_node);
     room.clamp(128, 1000)
@@ -48,7 +48,7 @@ impl Status {
                 self.top.push(rsc);
             }
         }
-        // Reserve about as much as will be needed: growing it costs as much as filling it.
+        // Preallocate: growing the vector costs as much as filling it.
         self.actions.edit().reserve(self.rscs.len() * 5);
         for rsc in self.top.clone() {
             self.unpack_launcher(rsc);
@@ -147,7 +147,7 @@ impl Status {
         let mut next = None;
         def.utilization.unpack(&input, &mut needs, &mut next);
         next.into_iter().for_each(|at| self.recheck_at(at));
-        // A bundle has already moved the needs of its member to the container.
+        // A bundle has already moved its member's utilization to the container.
         if self[rsc].utilization.is_empty() {
             self[rsc].utilization = capacity(&needs);
         }
@@ -244,7 +244,7 @@ impl Status {
         }
         let requires = self[rsc].meta.get("requires").map(str::to_ascii_lowercase);
         let connects = self[rsc].is(RscFlags::REMOTE_CONNECTION);
-        // The former member may still have something started on the remote node.
+        // The former connection host may still start something on the remote node.
         let fencing = (connects && self.config.under_way && self.config.fencing_enabled)
             .then(|| "fencing".to_owned());
         self.unpack_requires(rsc, fencing.or(requires).as_deref());
@@ -312,7 +312,7 @@ impl Status {
         if eq_ci(value, "started") || eq_ci(value, "default") {
             return None;
         }
-        // The catalogue of settings says what is wrong with other values.
+        // Invalid values are reported through the settings catalogue.
         let role = Role::parse(value)?;
         if role > Role::Started && !self.is_promotable(rsc) {
             if self.is_bundle(rsc) {

@@ -1,10 +1,12 @@
-//! What must hold however often the DC replans.
+//! Invariants that must hold however often the DC replans.
 //!
 //! - No graph has a cycle.
-//! - If a plan orders one operation before another, and later plans still want both, the first has ended before the
-//!   second begins. The first plan is the one that `crm_simulate` makes, which the specification cases check.
-//! - A post-notification is sent if the operation that it reports has begun, before what is ordered after it.
-//! - In the end the same resources are active, in the same roles, as without disturbance.
+//! - If a plan orders one operation before another, and later plans still want both, the first has ended
+//!   before the second begins. The first plan is the one that `crm_simulate` makes, which the specification
+//!   cases check.
+//! - A post-notification is sent if the operation that it reports has begun, and before the actions ordered
+//!   after it.
+//! - In the end the same resources are active, in the same roles, as in an undisturbed run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +18,7 @@ use crm_graph::{Action, ActionKind, Synapse, Transition};
 use crate::cib::Active;
 use crate::cluster::Run;
 
-/// An operation or a fence, whichever plan wants it.
+/// An operation or fencing action, independent of the plan that contains it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Step {
     pub(crate) resource: String,
@@ -128,10 +130,10 @@ impl Checker {
         self.faults.push(text);
     }
 
-    /// The DC begins to carry out a plan.
+    /// Called when the DC begins to execute a plan.
     pub(crate) fn planned(&mut self, plan: &Transition) {
         let graph = Graph::new(plan);
-        // Plan 0 is never carried out.
+        // Plan 0 is never executed.
         let name = |a: &Action| format!("{}@{}", a.key, a.on_node.as_deref().unwrap_or_default());
         let cycle: Vec<String> = plan.in_cycles().into_iter().map(name).collect();
         if plan.id > 0 && !cycle.is_empty() {
@@ -152,7 +154,7 @@ impl Checker {
             let is_peer =
                 |s: &Step| s.what == then.what && (s.resource == then.resource || is_sibling(s));
             let is_due = |s: &Step| (wanted.contains(s) && !is_peer(s)) || self.owed.contains(s);
-            // A later plan may do without a fence, or without what a pre-notification announces.
+            // A later plan may drop a fencing action, or the operation that a pre-notification announces.
             let goes_on = |s: &Step| {
                 self.in_flight.contains(s) && !s.is_fence() && !s.what.starts_with("pre-")
             };

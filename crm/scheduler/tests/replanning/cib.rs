@@ -11,14 +11,14 @@ use crm_scheduler::overview::{NodeSort, Overview, overview};
 
 use crate::small::NOW;
 
-/// What really runs: resource and node, and whether it is promoted.
+/// The resources that are actually running: resource and node, and whether promoted.
 pub(crate) type Active = BTreeMap<(String, String), bool>;
 
 /// The id of the first node. The DC is not in the CIB, so that no plan fences it.
 const FIRST_ID: usize = 2;
 
-/// A CIB as the controllers need it: cluster nodes have numbers as ids, and no operation is pending, as nobody
-/// would report its result.
+/// Adapts a CIB for the controllers: cluster nodes get numeric ids, and no operation stays pending, because
+/// its result would never be reported.
 pub(crate) fn prepared(doc: &Doc) -> Doc {
     let mut doc = doc.clone();
     let view = view(&doc);
@@ -67,7 +67,7 @@ pub(crate) fn view(doc: &Doc) -> Overview {
     overview(Arc::new(Model::from_doc(&doc.clone().into(), now)), now)
 }
 
-/// What runs according to the history.
+/// The resources that are running according to the history.
 pub(crate) fn active(doc: &Doc) -> Active {
     let view = view(doc);
     let primitives =

@@ -22,7 +22,7 @@ use crate::small::NOW;
 
 const DC: NodeId = NodeId(1);
 
-/// How often a disturbed run aborts a transition at most.
+/// Maximum number of aborted transitions in a disturbed run.
 const ABORTS_MAX: u32 = 12;
 
 /// A run with more plans does not converge.
@@ -32,7 +32,7 @@ const PLANS_MAX: u32 = 80;
 pub(crate) struct Run {
     pub(crate) cib: Doc,
     pub(crate) active: Active,
-    /// Whether it ended because nothing more could be done.
+    /// Whether the run ended with no work left.
     pub(crate) converged: bool,
     /// The operations, in the order in which they began.
     pub(crate) steps: Vec<Step>,
@@ -61,11 +61,11 @@ struct Cluster {
     members: BTreeMap<NodeId, Controller>,
     inputs: VecDeque<(NodeId, Input)>,
     in_flight: Vec<InFlight>,
-    /// While the controllers join, what they write would replace the status of the case.
+    /// Set while the controllers join; their writes would replace the status of the test case.
     is_joining: bool,
     /// The plan that the DC has asked for.
     wanted: Option<u32>,
-    /// The last plan that it was given.
+    /// The last plan given to the DC.
     offered: Option<Transition>,
     now: Instant,
     calls: u32,
@@ -173,7 +173,7 @@ impl Cluster {
         cluster
     }
 
-    /// Tells the controllers of a connection that the history has.
+    /// Notifies the controllers of a connection that is recorded in the history.
     fn connect(&mut self, to: NodeId, remote: &str) {
         let agent = Agent {
             class: "ocf".into(),
@@ -359,7 +359,7 @@ impl Cluster {
         guest.cloned().iter().for_each(|(guest, _)| self.power_off(guest));
     }
 
-    /// What an agent does; returns its exit status.
+    /// Simulates an agent and returns its exit status.
     fn act(&mut self, operation: &Operation, node: String) -> i32 {
         let param = |name: &str| operation.params.iter().find(|p| p.0 == name).map(|p| &*p.1);
         let place = (operation.resource.clone(), node);

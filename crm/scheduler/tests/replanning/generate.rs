@@ -1,4 +1,4 @@
-//! Random clusters, and the events of their lives.
+//! Random clusters and event sequences.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -271,7 +271,7 @@ impl Cluster {
     }
 }
 
-/// Lets a monitor of the resource fail, if one runs.
+/// Fails a monitor of the resource, if one is running.
 fn fail(doc: &mut Doc, active: &Active, resource: &str) -> String {
     let is_monitor = |op: &cib_xml::Node<'_>| {
         let place = (resource.to_owned(), op.attr("on_node").unwrap_or_default().to_owned());

@@ -1,12 +1,11 @@
 //! Replanning preserves the plan.
 //!
 //! Each CIB is handed to real controllers, with agents and fence devices that always succeed. It is run once
-//! undisturbed, and then with transitions aborted at random points while operations are in flight. `checks.rs` has
-//! what must hold.
+//! undisturbed, and then with transitions aborted at random points while operations are in flight.
+//! `checks.rs` has the invariants.
 //!
-//! `SEEDS=FROM..TO` selects other generated clusters, and `RUNS=COUNT` more disturbed runs.
-//! `ONLY=NAME` runs one case, prints its events, and
-//! leaves its last CIB in `target/tmp/replanning.xml`.
+//! `SEEDS=FROM..TO` selects other generated clusters, and `RUNS=COUNT` more disturbed runs. `ONLY=NAME` runs
+//! one case, prints its events, and leaves its last CIB in `target/tmp/replanning.xml`.
 
 #![allow(
     clippy::disallowed_macros,
@@ -55,7 +54,8 @@ fn is_selected(name: &str) -> bool {
     std::env::var("ONLY").ok().is_none_or(|only| only == name)
 }
 
-/// Runs a CIB in which `active` runs. Returns the undisturbed run, and adds what is wrong to `faults`.
+/// Runs a CIB whose running resources are `active`. Returns the undisturbed run, and appends violations to
+/// `faults`.
 fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Run {
     let calm = cluster::run(cib, active, None);
     let mut found: Vec<String> = calm.faults.iter().map(|f| format!("undisturbed: {f}")).collect();

@@ -19,9 +19,9 @@ pub(crate) struct PlanText {
     /// Actions in a possible order of execution, each with all its direct and indirect
     /// predecessors.
     actions: Vec<(String, BTreeSet<usize>)>,
-    /// Actions that wait for something that is never done.
+    /// Actions with a dependency that is never executed.
     stuck: Vec<String>,
-    /// Nodes that cannot leave, with the reason.
+    /// Nodes whose shutdown is blocked, with the reason.
     detained: Vec<String>,
     /// The nodes and roles of each primitive, by its displayed name.
     places: BTreeMap<String, Vec<(String, Role)>>,
@@ -162,7 +162,7 @@ impl PlanText {
     }
 }
 
-/// Where resources are after the plan has been carried out.
+/// The locations of resources after the plan has been executed.
 fn places(
     now: &Overview,
     changes: &[Change],
@@ -173,7 +173,7 @@ fn places(
     {
         let list = places.entry(rsc.shown_id.to_string()).or_default();
         let is_own = |c: &&Change| c.resource.as_ref() == Some(&rsc.id) && !c.blocked;
-        // What it waits for is never done.
+        // One of the action's dependencies is never executed.
         let waits = |label: &String| label.split(' ').nth(1) == Some(&*rsc.shown_id);
         let change = changes.iter().rev().find(is_own);
         match change.filter(|_| !stuck.iter().any(waits)) {

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 #[derive(Clone, Copy, Debug)]
 enum Part {
     Alone,
-    /// Of the group.
+    /// A member of the group.
     Member,
     /// The one primitive of a clone, promotable or not.
     Instance(bool),
@@ -38,9 +38,8 @@ fn score() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("INFINITY"), Just("-INFINITY"), Just("100"), Just("-50")]
 }
 
-/// A cluster of two to five nodes, of which one at least is up, and fencing that works; resources
-/// of all simple kinds, each primitive running nowhere or where one instance may; constraints of
-/// all kinds among them.
+/// A cluster of two to five nodes, at least one of them up, with working fencing; resources of all simple
+/// kinds, each primitive stopped or running where one instance may; and constraints of all kinds.
 pub(crate) fn cluster() -> impl Strategy<Value = String> {
     let nodes = prop::collection::vec(node_state(), 1..5);
     let place = prop::option::of(0..5usize);
@@ -57,7 +56,7 @@ pub(crate) fn cluster() -> impl Strategy<Value = String> {
         text.push_str("fencing\n");
         let (mut tops, mut members) = (Vec::new(), Vec::new());
         let (mut clones, mut running) = (String::new(), String::new());
-        // A group runs as a whole or not at all, where its first member says.
+        // A group is either stopped or runs entirely on its first member's node.
         let mut group_place = None;
         for (at, (part, meta, place)) in primitives.iter().enumerate() {
             let place = place.map(|n| n % count).filter(|n| !offline(*n));
@@ -102,7 +101,7 @@ pub(crate) fn cluster() -> impl Strategy<Value = String> {
                 1 => format!(
                     "<rsc_colocation id=\"l{at}\" rsc=\"{a}\" with-rsc=\"{b}\" score=\"{score}\"/>"
                 ),
-                // Orders go one way, so that they make no circle.
+                // Orderings go in one direction, so that they form no cycle.
                 _ => {
                     let (first, then) = if a < b { (a, b) } else { (b, a) };
                     format!("<rsc_order id=\"l{at}\" first=\"{first}\" then=\"{then}\"/>")

@@ -23,13 +23,13 @@ use std::fmt::Write;
 
 use cib_xml::Doc;
 
-/// When explanations and plans are made, seconds since the epoch.
+/// The current time for explanations and plans, in seconds since the epoch.
 pub(crate) const NOW: i64 = 1_700_000_000;
 
 /// The digest of a resource without parameters.
 const NO_PARAMETERS: &str = "f2317cad3d54cec5d7d7aa7d0bf35cf8";
 
-/// The same for a recurring operation with a timeout of 20 s, which is part of the digest.
+/// The digest of such a resource's recurring operation with a timeout of 20 s, which is part of the digest.
 const NO_PARAMETERS_RECURRING: &str = "4811cef7f7f94e3a35a70be7916cb2fd";
 
 /// An entry of the history: resource, node, operation, interval, and further attributes.

@@ -1,4 +1,4 @@
-//! Fencing of nodes: what is wrong with them, and the action that ends it.
+//! Marks nodes as unclean and creates their fencing actions.
 
 use cib_model::{Str, eq_ci};
 

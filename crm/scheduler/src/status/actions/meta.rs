@@ -1,4 +1,4 @@
-//! Operations as configured: which definition applies, and its meta-attributes.
+//! Configured operations: selects the applicable definition and its meta-attributes.
 
 use cib_model::{Attrs, Role, RuleInput, Time, capabilities, parse_ms, seconds_of_ms, timeout_ms};
 
@@ -178,7 +178,7 @@ impl Status {
         }
     }
 
-    /// How to recover from a failure of the operation.
+    /// The recovery policy for a failure of the operation.
     pub(crate) fn parse_on_fail(
         &mut self,
         rsc: RscIx,
