@@ -1,7 +1,7 @@
-//! The stories of the latest absences, for people.
+//! Timelines of recent node outages, for operators.
 //!
-//! The DC writes them and tells all members whenever there is something to add. So any of them can be
-//! asked, the returned node included, and the next DC continues them.
+//! The DC maintains them and broadcasts every update. Any member can therefore be queried, including the node
+//! that returned, and the next DC continues them.
 
 use crm_history::{Absence, GivenUp, Reason};
 use membership_base::Instant;
@@ -9,11 +9,11 @@ use membership_base::Instant;
 use crate::cluster::Cluster;
 use crate::{Effect, Level, Message};
 
-/// How many are remembered.
+/// Number of outages retained.
 const STORIES: usize = 64;
 
-/// What a member learns from the stories that the DC tells. One that has just started hears of absences
-/// that the others have recorded already: what is new to it are those that continue, and its own last one.
+/// Selects the new entries of the DC's broadcast. A member that has just started also receives outages that
+/// the others have already recorded; of these, only the ongoing ones and its own last one count as new.
 pub(crate) fn news(known: &[Absence], told: &[Absence], local: &str) -> Vec<Absence> {
     let own = told.iter().rfind(|story| story.node == local);
     let is_new = |story: &&Absence| match known.is_empty() {
@@ -23,7 +23,7 @@ pub(crate) fn news(known: &[Absence], told: &[Absence], local: &str) -> Vec<Abse
     told.iter().filter(is_new).cloned().collect()
 }
 
-/// The stories as the DC writes them.
+/// The DC's outage timelines.
 #[derive(Default)]
 pub(crate) struct Absences {
     stories: Vec<Absence>,
@@ -31,8 +31,8 @@ pub(crate) struct Absences {
 }
 
 impl Absences {
-    /// Continues the stories that the members have heard from earlier DCs. They are told again: some
-    /// members may just have joined.
+    /// Continues the timelines received from earlier DCs. They are broadcast again, because some members may
+    /// have just joined.
     pub(crate) fn continue_from(&mut self, told: &[Absence]) {
         if self.stories.is_empty() {
             self.stories = told.to_vec();
@@ -40,12 +40,12 @@ impl Absences {
         self.is_new |= !self.stories.is_empty();
     }
 
-    /// The open story of a node.
+    /// The ongoing outage of a node.
     fn open(&mut self, node: &str) -> Option<&mut Absence> {
         self.stories.iter_mut().find(|story| story.node == node && story.back_ms.is_none())
     }
 
-    /// Another member was the DC while this node was away, and hands its stories over.
+    /// Merges the timelines of a member that was the DC while this node was absent.
     pub(crate) fn take_over(
         &mut self,
         now: Instant,
@@ -82,7 +82,7 @@ impl Absences {
         (!back.is_empty()).then(|| Effect::Log(Level::Notice, back.join("; ")))
     }
 
-    /// A new view begins: notes who is missing, and who is back.
+    /// Records the nodes that have left or rejoined in a new view.
     pub(crate) fn view(&mut self, now: Instant, cluster: &Cluster) -> Option<Effect> {
         let at_ms = cluster.wall_ms(now);
         let back = self.note_returned(now, cluster);
@@ -91,7 +91,7 @@ impl Absences {
             if self.open(&node).is_some() {
                 continue;
             }
-            // The fence of a member is confirmed at about the time when it disappears.
+            // The fencing of a member is confirmed at about the time when it leaves the membership.
             let fenced_ms = cluster.is_confirmed(id).then_some(at_ms);
             let since_ms = cluster.wall_ms(since);
             self.stories.push(Absence {
@@ -108,7 +108,7 @@ impl Absences {
         back
     }
 
-    /// There is evidence that a missing node will not return.
+    /// Records that a missing node was declared lost for this reason.
     pub(crate) fn given_up(&mut self, now: Instant, cluster: &Cluster, node: &str, reason: Reason) {
         let (at_ms, by) = (cluster.wall_ms(now), cluster.local_name().to_owned());
         if let Some(story) = self.open(node).filter(|story| story.given_up.is_none()) {
@@ -117,7 +117,7 @@ impl Absences {
         }
     }
 
-    /// The cluster does not wait for missing nodes any longer.
+    /// Records that the grace period for missing nodes has ended.
     pub(crate) fn waited(&mut self, now: Instant, cluster: &Cluster) -> Vec<Effect> {
         let is_open = |story: &Absence| {
             !story.announced && story.back_ms.is_none() && story.given_up.is_none()
@@ -146,7 +146,7 @@ impl Absences {
         effects
     }
 
-    /// A fence has ended the node.
+    /// Records that the node was fenced.
     pub(crate) fn fenced(&mut self, now: Instant, cluster: &Cluster, node: &str) {
         let at_ms = cluster.wall_ms(now);
         if let Some(story) = self.open(node).filter(|story| story.fenced_ms.is_none()) {
@@ -155,12 +155,12 @@ impl Absences {
         }
     }
 
-    /// All of them, to hand over.
+    /// All timelines, for the handover to a new DC.
     pub(crate) fn into_message(self) -> Message {
         Message::Absences(self.stories)
     }
 
-    /// What to tell the members.
+    /// The update to broadcast, if any.
     pub(crate) fn news(&mut self) -> Option<Message> {
         std::mem::take(&mut self.is_new).then(|| Message::Absences(self.stories.clone()))
     }

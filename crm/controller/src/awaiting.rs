@@ -1,7 +1,7 @@
-//! The DC's wait for missing nodes.
+//! The DC's grace period for missing nodes.
 //!
-//! No plan is made while a missing node may still return (see `Cluster::awaited`). In the meantime
-//! its fence device is asked whether it is off: then it cannot return, and the wait is over.
+//! No plan is made while a missing node may still return (see `Cluster::awaited`). Meanwhile its fence device
+//! is polled: if the node is powered off, it cannot return, and the grace period ends early.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use membership_base::{Instant, NodeId};
 use crate::cluster::Cluster;
 use crate::{Effect, Level};
 
-/// How often the fence device of a missing node is asked.
+/// Polling interval for the power state of a missing node.
 const POWER_CHECK: Duration = Duration::from_secs(1);
 
 /// The nodes that the DC waits for.
 #[derive(Default)]
 pub(crate) struct Awaiting {
     nodes: Vec<NodeId>,
-    /// When to do something about it; `None` if there is nothing to wait for.
+    /// Time of the next update; `None` if no node is awaited.
     timer: Option<Instant>,
     check_at: Instant,
 }
@@ -28,7 +28,7 @@ impl Awaiting {
         self.timer
     }
 
-    /// Follows what the cluster knows about missing nodes. New ones are reported at once.
+    /// Updates the set of missing nodes from the cluster state. New ones are reported immediately.
     pub(crate) fn update(&mut self, now: Instant, cluster: &Cluster) -> Vec<Effect> {
         let Some((nodes, until)) = cluster.awaited(now) else {
             *self = Awaiting::default();

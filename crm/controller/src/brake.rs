@@ -1,16 +1,16 @@
-//! When a failed resource is blocked instead of having its node fenced.
+//! Fencing rate limit: blocks a failed resource instead of fencing its node.
 //!
-//! A failed stop makes the node unclean: fencing it is how its resources are recovered. But if the
-//! same resource fails to stop on one node after the other, or again on the same node each time it
-//! returns, the fault lies with the resource. More fences would take down what still works and
-//! recover nothing. The resource is then blocked where it is, and the reason is reported.
+//! A failed stop makes the node unclean, and fencing recovers its resources. But if the same resource fails
+//! to stop on one node after another, or on the same node each time it rejoins, the resource is at fault.
+//! More fencing would take down healthy services and recover nothing. The resource is then blocked in place,
+//! and the reason is reported.
 //!
-//! This only applies to members and to remote nodes that are connected, and to failures of resources
-//! there. A lost node is always fenced, or nothing on it could be recovered; so is a node that somebody
-//! asked to have fenced. A guest node is not fenced at all: its machine is restarted, without a limit.
+//! The limit applies only to resource failures on members and on connected remote nodes. A lost node is
+//! always fenced, because its resources could not be recovered otherwise; so is a node whose fencing was
+//! explicitly requested. A guest node is not fenced: its machine is restarted, without a limit.
 //!
-//! All members remember which nodes were to be fenced for this reason, and tell each other when
-//! they meet: the DC can be fenced as well, and the next one has to know.
+//! All members record this kind of fencing and exchange the records when they join, because the DC can be
+//! fenced too, and its successor needs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,14 @@ use membership_base::{Incarnation, Instant};
 
 use crate::{MemberFence, Options};
 
-/// The maximum number of such fences to remember; the oldest are forgotten first. Every limit that
-/// can be configured is smaller.
+/// Maximum number of records; the oldest are dropped first. Exceeds every configurable limit.
 const REMEMBERED_MAX: usize = 1000;
 
-/// Stands for the present incarnation of a remote node, which has no number. Former ones are numbered by the
-/// time when the node was connected again.
+/// Placeholder for the current incarnation of a remote node, which has no number. Earlier ones are numbered
+/// by the time of the reconnect.
 pub(crate) const PRESENT: Incarnation = Incarnation(0);
 
-/// Such fences, by the node's name and incarnation.
+/// Fencing caused by resource failures, by node name and incarnation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Brake {
     past: BTreeMap<(String, Incarnation), Past>,
@@ -34,8 +33,8 @@ pub(crate) struct Brake {
     held: BTreeSet<(String, Incarnation, String)>,
 }
 
-/// Why a node was to be fenced, and when: seconds since the origin of this node's clock, negative
-/// before it.
+/// The cause and time of a fencing decision. The time is in seconds since the origin of this node's clock,
+/// and may be negative.
 #[derive(Clone, Debug)]
 struct Past {
     resource: String,
@@ -46,19 +45,19 @@ fn seconds(now: Instant) -> i64 {
     i64::try_from(now.as_millis() / 1000).unwrap_or(i64::MAX)
 }
 
-/// What happens to a node that a failure would have fenced.
+/// The decision for a node whose resource failure calls for fencing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is fenced.
+    /// Fence the node.
     Fence,
-    /// The resource is blocked there, for this reason.
+    /// Block the resource on the node, for this reason.
     Hold(String),
     /// The resource is already blocked there.
     Held,
 }
 
 impl Brake {
-    /// Whether a node is fenced because a resource failed there. The cluster has this many `nodes`.
+    /// Decides whether to fence a node for a resource failure. `nodes` is the cluster size.
     pub(crate) fn verdict(
         &mut self,
         now: Instant,
@@ -107,7 +106,7 @@ impl Brake {
         self.past.iter().filter(move |(_, past)| past.at_s > since_s)
     }
 
-    /// A node is to be fenced; this was decided so many seconds ago. Returns whether that is news.
+    /// Records a fencing decision made `age_s` seconds ago. Returns whether it is new.
     pub(crate) fn note(&mut self, now: Instant, fence: MemberFence, age_s: u64) -> bool {
         let at_s = seconds(now).saturating_sub(i64::try_from(age_s).unwrap_or(i64::MAX));
         let known = (fence.target, fence.incarnation);
@@ -123,19 +122,20 @@ impl Brake {
         true
     }
 
-    /// A remote node was connected again, at that time: its next fence is another one.
+    /// Records that a remote node was reconnected at `at_s`, so that its next fencing counts separately.
     pub(crate) fn returned(&mut self, node: &str, at_s: u64) {
         if let Some(past) = self.past.remove(&(node.to_owned(), PRESENT)) {
             self.past.insert((node.to_owned(), Incarnation(at_s)), past);
         }
     }
 
-    /// A new view begins. Members ignore what the DC of an earlier one says, so a resource that it has blocked
-    /// may not be: that is decided and said once more if a plan still wants the node fenced.
+    /// Handles a new view. Members ignore messages from the DC of an earlier view, so its blocks may not have
+    /// taken effect; they are decided and broadcast again if a plan still requests the fencing.
     ///
-    /// If this member `was_apart`, the others may have gone on without it. They know the last fence of a remote
-    /// node by another number once the node is connected again, and counting both would be one too many. So this
-    /// member goes by what they tell. If all were apart, that fence is forgotten, and the limit allows one more.
+    /// If this member `was_apart`, the others may have continued without it. Once a remote node is
+    /// reconnected, they renumber its last fencing, which would then be counted twice. This member therefore
+    /// drops its own record and relies on theirs. If all members were apart, the record is lost, and the
+    /// limit allows one more fencing.
     pub(crate) fn new_view(&mut self, was_apart: bool) {
         self.held.clear();
         if was_apart {
@@ -143,8 +143,8 @@ impl Brake {
         }
     }
 
-    /// Another member is connected to a remote node: the former one may not have recorded what was to be
-    /// blocked there. If a plan still wants the node fenced, that is decided and said once more.
+    /// Handles a new connection host of a remote node. The previous one may not have recorded a block, so it
+    /// is decided and broadcast again if a plan still requests the fencing.
     pub(crate) fn moved(&mut self, node: &str) {
         self.held.retain(|(target, ..)| target != node);
     }
@@ -156,7 +156,7 @@ impl Brake {
         self.held.retain(|(node, _, of)| node != target || of != resource);
     }
 
-    /// What the others have to know, with its age in seconds.
+    /// The records to share with other members, each with its age in seconds.
     pub(crate) fn told(&self, now: Instant, options: &Options) -> Vec<(MemberFence, u64)> {
         let told = |((target, incarnation), past): (&(String, Incarnation), &Past)| {
             let (target, resource) = (target.clone(), past.resource.clone());
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Requests the fence, and carries it out unless the brake holds it.
+    /// Requests fencing, and records it unless the rate limit blocks it.
     fn ask(brake: &mut Brake, minutes: u64, fence: MemberFence) -> Verdict {
         let verdict = brake.verdict(at(minutes), &fence, &Options::default(), 3);
         if verdict == Verdict::Fence {
@@ -222,7 +222,7 @@ mod tests {
         assert!(is_hold(&ask(&mut brake, 102, fence("a", 3, "t")), "a was fenced 2 times"));
     }
 
-    /// It has no incarnations, and a fence that is tried again must not count twice.
+    /// A remote node has no incarnations, and a retry must not count twice.
     #[test]
     fn each_fence_of_a_remote_node_counts_once() {
         let mut brake = Brake::default();
@@ -262,7 +262,7 @@ mod tests {
         ask(&mut brake, 100, fence("a", 1, "r"));
         ask(&mut brake, 110, fence("b", 1, "r"));
         let options = Options::default();
-        // The clock of the other node has another origin.
+        // The other node's clock has a different origin.
         for (fence, age_s) in brake.told(at(115), &options) {
             other.note(at(20), fence.clone(), age_s);
             other.note(at(21), fence, 0);

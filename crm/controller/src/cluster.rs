@@ -1,4 +1,4 @@
-//! What a member knows about the cluster, whether or not it is the DC.
+//! The cluster state that every member tracks, whether or not it is the DC.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,23 +11,23 @@ use membership_base::{Incarnation, Instant, NodeId, View};
 use crate::remotes::Remotes;
 use crate::{Fate, Fenced, Hello, Load, Options, Seen, Setup, WatchdogOf};
 
-/// The knowledge of a member. Its DC only reads it.
+/// A member's view of the cluster. The DC machine only reads it.
 pub(crate) struct Cluster {
     pub(crate) setup: Setup,
     pub(crate) options: Options,
     pub(crate) view: View,
     pub(crate) was_quorate: bool,
-    /// The greetings received in this view.
+    /// The join messages received in this view.
     pub(crate) hellos: BTreeMap<NodeId, Hello>,
     /// Members whose history is in the CIB in this view. Each member writes its own, because only
     /// its own writes are ordered relative to the results that it reports in the meantime.
     pub(crate) published: BTreeSet<NodeId>,
-    /// Set once the CIB is the same everywhere in this view: the nodes that it lists as former
-    /// members.
+    /// Set once the CIB is in sync in this view: the nodes that it lists as former members.
     pub(crate) synced: Option<Vec<Seen>>,
     /// The cluster no longer waits for nodes that have not started.
     pub(crate) started: bool,
-    /// Nodes whose fence was confirmed, and since when a member can have seen them again.
+    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
+    /// again.
     confirmed: BTreeMap<NodeId, Option<Instant>>,
     /// Nodes that were added while this node was running, and have not been members since.
     added: BTreeSet<NodeId>,
@@ -37,26 +37,27 @@ pub(crate) struct Cluster {
     pub(crate) loads: BTreeMap<NodeId, Load>,
     /// The last known incarnation of each node.
     incarnations: BTreeMap<NodeId, Incarnation>,
-    /// [`Setup::watchdog`] of each node that has greeted.
+    /// [`Setup::watchdog`] from each node's last join message.
     watchdogs: BTreeMap<NodeId, Option<Duration>>,
-    /// Nodes that have joined from another view since then: their incarnation may have changed.
+    /// Nodes that have joined from another view since their last join message, so their incarnation may have
+    /// changed.
     unheard: BTreeSet<NodeId>,
-    /// Since when nodes are missing that may still return: they have left the membership without
-    /// notice, and nothing shows that they are down.
+    /// Missing nodes that may still return, with the time at which they left. They left without notice, and
+    /// are not known to be down.
     missing: BTreeMap<NodeId, Instant>,
-    /// Since when a node that only votes is missing, if this partition has had no quorum since then.
+    /// Time at which a vote-only node went missing, if this partition has had no quorum since.
     voter_missing: Option<Instant>,
-    /// Members that took too long to join and had to leave for that, if such nodes are fenced; with
-    /// the time since when they had been members, in seconds since the epoch.
+    /// Members evicted for missing the join timeout, if such nodes are fenced; each with the time at which it
+    /// became a member, in seconds since the epoch.
     expelled: BTreeMap<NodeId, u64>,
-    /// When missing nodes returned, and how long they had been away.
+    /// Nodes that have returned, with the time of their return and the duration of their absence.
     returned: BTreeMap<NodeId, (Instant, Duration)>,
-    /// What the DC has told about the latest absences.
+    /// The recent outages, as broadcast by the DC.
     pub(crate) absences: Vec<Absence>,
-    /// Members that were asked to leave and cannot, with the reason that the DC has given.
+    /// Members whose shutdown is blocked, with the DC's reason.
     pub(crate) detained: BTreeMap<NodeId, String>,
     pub(crate) remotes: Remotes,
-    /// Whether all members of the previous view had greeted before it ended.
+    /// Whether all members of the previous view sent their join message before it ended.
     pub(crate) all_greeted: bool,
 }
 
@@ -70,7 +71,7 @@ pub(crate) struct Difference {
     pub(crate) returned: Vec<(NodeId, Duration)>,
 }
 
-/// A time this long ago.
+/// The instant `ago` before `now`.
 fn before(now: Instant, ago: Duration) -> Instant {
     Instant(now.0.saturating_sub(u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX)))
 }
@@ -135,7 +136,7 @@ impl Cluster {
         NodeIdentity { id: node.to_string(), name: self.name(node).to_owned() }
     }
 
-    /// The same for a node or remote node with this name.
+    /// The CIB identity of the cluster node or remote node with this name.
     pub(crate) fn identity_of(&self, name: &str) -> NodeIdentity {
         match self.node_id(name) {
             Some(node) => self.identity(node),
@@ -143,8 +144,8 @@ impl Cluster {
         }
     }
 
-    /// The node that carries out what is for a node of this name: itself, or for a remote node the
-    /// member that is connected to it.
+    /// The member that executes operations for the named node: the node itself, or a remote node's connection
+    /// host.
     pub(crate) fn carrier(&self, name: &str) -> Option<NodeId> {
         self.node_id(name).or_else(|| self.remotes.router(name))
     }
@@ -180,11 +181,11 @@ impl Cluster {
         })
     }
 
-    /// The nodes that may still return, and until when the cluster waits for them before it makes
-    /// plans without them: a node that was only paused, or cut off for a moment, is neither fenced
-    /// nor does anything have to move. A partition without quorum waits for half of the time, and
-    /// only for the first node that it lost, so that it has stopped its resources before the others
-    /// can start them. One that only votes may have been the first: it is waited for, but not returned.
+    /// The missing nodes that may still return, and the end of their grace period. Planning waits until then,
+    /// so a node that was only paused or briefly partitioned causes neither fencing nor failover. A partition
+    /// without quorum waits half as long, counted from the first node that it lost, so that it stops its
+    /// resources before the others can start them. That first node may be vote-only: it affects the deadline,
+    /// but is not in the list.
     pub(crate) fn awaited(&self, now: Instant) -> Option<(Vec<NodeId>, Instant)> {
         let quorate = self.view.quorate;
         let patience = self.setup.patience / if quorate { 1 } else { 2 };
@@ -199,8 +200,8 @@ impl Cluster {
         (now < until && !mutant(Mutant::NoPatience)).then_some((nodes, until))
     }
 
-    /// The nodes that are missing and not known to be down, and since when. A node that the CIB
-    /// does not know counts as lost as well: the CIB may be that of a member that was elsewhere.
+    /// The missing nodes that are not known to be down, with the time at which they left. This includes nodes
+    /// unknown to the CIB, which may come from a member of another partition.
     pub(crate) fn lost(&self) -> impl Iterator<Item = (&NodeId, &Instant)> {
         let is_down =
             |presence| matches!(presence, Presence::Fenced | Presence::Lost { known_down: true });
@@ -208,7 +209,7 @@ impl Cluster {
         self.missing.iter().filter(move |(node, _)| may_return(**node))
     }
 
-    /// The nodes that have left the membership, since when, and whether they were shut down.
+    /// The nodes that have left the membership, with the time and whether they shut down gracefully.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (NodeId, Instant, bool)> {
         self.missing.iter().map(|(node, since)| {
             let down = Some(Presence::Lost { known_down: true });
@@ -216,31 +217,32 @@ impl Cluster {
         })
     }
 
-    /// Whether the fence of a node was confirmed, and no member can have seen it since.
+    /// Whether a node's fencing was confirmed, and no member can have seen it since.
     pub(crate) fn is_confirmed(&self, node: NodeId) -> bool {
         self.confirmed.get(&node) == Some(&None)
     }
 
-    /// Nodes whose fence was confirmed, and since when a member can have seen them again, in
-    /// milliseconds since the epoch.
+    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
+    /// again, in milliseconds since the epoch.
     pub(crate) fn confirmed(&self) -> impl Iterator<Item = (NodeId, Option<u64>)> {
         self.confirmed.iter().map(|(node, since)| (*node, since.map(|since| self.wall_ms(since))))
     }
 
-    /// The wall clock has changed, so it cannot be compared with what others have noted before.
+    /// Handles a wall clock step, after which earlier timestamps are no longer comparable.
     pub(crate) fn set_clock(&mut self, wall_ms: u64) {
         self.setup.wall_ms = wall_ms;
         self.confirmed.retain(|_, since| since.is_none());
     }
 
-    /// What this member tells the others about missing nodes: a member that was not with them has
-    /// not seen them go, and may be the next DC.
+    /// The missing nodes to announce in the join message. A member from another partition has not seen them
+    /// leave, and may become the DC.
     pub(crate) fn missing(&self, now: Instant) -> Vec<(NodeId, u64)> {
         let ago_ms = |since| u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX);
         self.missing.iter().map(|(node, since)| (*node, ago_ms(*since))).collect()
     }
 
-    /// Another member has seen nodes go. What is longer ago than the cluster waits does not matter.
+    /// Merges the missing nodes reported by another member. Entries older than the grace period are
+    /// irrelevant.
     pub(crate) fn learn_missing(&mut self, now: Instant, missing: &[(NodeId, u64)]) {
         for (node, ago_ms) in missing {
             let ago = Duration::from_millis(*ago_ms);
@@ -253,13 +255,13 @@ impl Cluster {
         }
     }
 
-    /// A missing node is off. Returns whether it could still have returned.
+    /// Records that a missing node is powered off. Returns whether it could still have returned.
     pub(crate) fn powered_off(&mut self, node: NodeId) -> bool {
         self.missing.remove(&node).is_some()
     }
 
-    /// Whether a missing node may have quorum as well, and have this partition fenced. If both did so
-    /// at once, nobody would be left, so the one with the lowest node id goes first.
+    /// Whether a missing node may also have quorum and fence this partition. Mutual fencing would leave no
+    /// survivor, so the side with the lowest node id goes first.
     pub(crate) fn yields_to(&self, node: NodeId) -> bool {
         !self.view.sole
             && self.missing.contains_key(&node)
@@ -278,13 +280,13 @@ impl Cluster {
         self.wall_ms(now) / 1000
     }
 
-    /// A member that only votes has left. If that costs the quorum, it may return as well.
+    /// Records the loss of a vote-only member. If that costs quorum, it also gets a grace period.
     pub(crate) fn lose_voter(&mut self, now: Instant) {
         self.voter_missing.get_or_insert(now);
     }
 
-    /// Whether this node meets others in the next view that may have gone on without it: it was without
-    /// quorum, or comes without most members of its previous view.
+    /// Whether the other members of the next view may have continued without this node: it had no quorum, or
+    /// joins without a majority of its previous view.
     pub(crate) fn was_apart(&self, next: &View) -> bool {
         let comes_along = |node: &&NodeId| next.transitional_members.contains(node);
         let members = &self.view.members;
@@ -293,7 +295,7 @@ impl Cluster {
         meets_others && (is_minority || !self.view.quorate)
     }
 
-    /// A new view begins: its members have yet to greet.
+    /// Enters a new view, whose members have yet to send their join messages.
     pub(crate) fn enter(&mut self, now: Instant, view: View) -> Difference {
         let old = &self.view;
         let lost = old.members.iter().filter(|m| !view.members.contains(m));
@@ -306,7 +308,7 @@ impl Cluster {
         let in_time = returned.iter().filter(|(_, away)| *away < patience);
         self.returned.extend(in_time.map(|(node, away)| (*node, (now, *away))));
         for node in &lost {
-            // The absences of a node that comes and goes add up.
+            // The absences of a flapping node accumulate.
             let away = self.returned.remove(node).map_or(Duration::ZERO, |(_, away)| away);
             self.missing.insert(*node, before(now, away));
         }
@@ -336,20 +338,20 @@ impl Cluster {
         Difference { lost, newcomers, returned }
     }
 
-    /// The members that have not greeted in this view.
+    /// The members that have not sent their join message in this view.
     pub(crate) fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.view.members.iter().copied().filter(|member| !self.hellos.contains_key(member))
     }
 
-    /// A member has to leave because it has taken too long to join.
+    /// Records the eviction of a member that missed the join timeout.
     pub(crate) fn expel(&mut self, node: NodeId, since_s: u64) {
         if self.options.fences_pending {
             self.expelled.insert(node, since_s);
         }
     }
 
-    /// The DC, as soon as all members hold the same CIB and have greeted. An existing DC stays; one
-    /// from a quorate partition takes precedence over one without quorum; then the lowest node id
+    /// Elects the DC once all members have the same CIB and have sent their join messages. An existing DC
+    /// stays; one from a quorate partition takes precedence over one without quorum; then the lowest node id
     /// decides.
     pub(crate) fn elect(&self) -> Option<NodeId> {
         if self.synced.is_none() || self.silent().next().is_some() {
@@ -361,8 +363,8 @@ impl Cluster {
         self.hellos.iter().map(claim).min().map(|claim| claim.2)
     }
 
-    /// Takes over what the greetings say about the members' daemons. Returns the members whose
-    /// daemon has restarted between two views.
+    /// Updates the daemon information from the join messages. Returns the members whose daemon has restarted
+    /// between two views.
     pub(crate) fn learn_from_greetings(&mut self) -> Vec<NodeId> {
         self.started |= self.view.members.len() >= self.setup.nodes.len()
             || self.hellos.values().any(|hello| hello.started);
@@ -376,8 +378,8 @@ impl Cluster {
         restarted
     }
 
-    /// Operations that end between a member's greeting and the election are not waited for
-    /// afterwards.
+    /// Records an operation that ended between a member's join message and the election, so that the DC does
+    /// not wait for it.
     pub(crate) fn no_longer_busy(&mut self, node: NodeId, tag: &str) {
         if let Some(hello) = self.hellos.get_mut(&node) {
             hello.busy.retain(|known| known.tag != tag);
@@ -389,8 +391,8 @@ impl Cluster {
         self.view.members.iter().copied().filter(|member| !self.published.contains(member))
     }
 
-    /// What the cluster waits for before it starts or recovers anything, in words. `joining` is whether
-    /// its DC is not known yet.
+    /// Describes the condition that blocks all starts and recovery. `joining` is true while the DC is
+    /// unknown.
     pub(crate) fn waits_for(&self, joining: bool) -> Option<String> {
         if self.synced.is_none() {
             return Some("its members to agree on the configuration".to_owned());
@@ -420,11 +422,10 @@ impl Cluster {
         self.unpublished().next().is_none()
     }
 
-    /// Whether the target may be in a later incarnation than the one that was to end. The power may
-    /// be back, and the node a member again, before everybody knows that it was cut. The fence then
-    /// concerns an earlier incarnation, even if the present one has not been heard yet or is
-    /// already lost again. This does not apply to a member that has said that it is in the intended
-    /// incarnation.
+    /// Whether the target may be in a later incarnation than the fenced one. The node can reboot and rejoin
+    /// before the fencing result is delivered. The result then applies to an earlier incarnation, even if the
+    /// current one has not sent its join message or is already lost again. This does not apply to a member
+    /// that has announced the fenced incarnation.
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced) -> bool {
         let node = self.node_id(&fenced.target);
         let heard = node.and_then(|id| self.hellos.get(&id)).map(|hello| hello.incarnation);
@@ -432,8 +433,8 @@ impl Cluster {
         let known = node.and_then(|id| self.incarnation(id));
         match (fenced.incarnation, heard) {
             (Some(incarnation), Some(heard)) => incarnation != heard,
-            // One that has joined and gone again before it greeted was told nothing: it is only in
-            // doubt while the operation during which it came is the one that has ended.
+            // A node that joined and left again before its join message received no requests. It is in doubt
+            // only if it joined during the operation that has just ended.
             (Some(incarnation), None) => {
                 let is_member = node.is_some_and(|id| self.is_member(id));
                 let doubtful = unheard && (fenced.outdated || is_member);
@@ -443,7 +444,7 @@ impl Cluster {
         }
     }
 
-    /// The node that a fence is known to have ended, which is remembered.
+    /// Records a fencing result, and returns the node that is thereby known to be down.
     pub(crate) fn note_fence(&mut self, fenced: &Fenced) -> Option<NodeId> {
         let ended =
             fenced.error.is_none() && fenced.action != "on" && !self.may_have_restarted(fenced);
@@ -454,9 +455,9 @@ impl Cluster {
         Some(node)
     }
 
-    /// What the DC records about a node; `None` if it has never been a member. One that was just
-    /// added has nothing of this cluster yet, so it counts as fenced: otherwise it would be fenced
-    /// before its first start.
+    /// The node state for the DC to record; `None` if the node has never been a member. A newly added node
+    /// runs nothing of this cluster, so it counts as already fenced; otherwise it would be fenced before its
+    /// first start.
     pub(crate) fn presence(&self, node: NodeId, leaving: bool) -> Option<Presence> {
         if self.is_member(node) {
             Some(Presence::Member { leaving })
@@ -624,7 +625,7 @@ mod tests {
         assert_eq!(cluster.awaited(half), None);
     }
 
-    /// Nobody else runs, so nothing can be started elsewhere in the meantime.
+    /// No other partition has quorum, so nothing can be started elsewhere in the meantime.
     #[test]
     fn without_quorum_a_node_that_only_votes_is_awaited_for_half_of_the_time_as_well() {
         let (begin, half) = (Instant(0), Instant(1_500_000_000));
@@ -655,7 +656,7 @@ mod tests {
         assert_eq!(cluster.presence(NodeId(3), false), None);
     }
 
-    /// It would be fenced before its daemon is started for the first time.
+    /// Otherwise the node would be fenced before its daemon is first started.
     #[test]
     fn a_node_that_is_added_counts_as_down_until_it_is_a_member() {
         let mut cluster = cluster();
@@ -666,7 +667,7 @@ mod tests {
         assert_eq!(cluster.presence(NodeId(4), false), None, "the CIB may know more");
         cluster.synced = Some(Vec::new());
         assert_eq!(cluster.presence(NodeId(4), false), Some(Presence::Fenced));
-        // Others may have known it for longer.
+        // Other members may have known the node for longer.
         cluster.synced = Some(vec![Seen { node: NodeId(4), down: false }]);
         let lost = Presence::Lost { known_down: false };
         assert_eq!(cluster.presence(NodeId(4), false), Some(lost));

@@ -1,66 +1,65 @@
-//! Remote nodes that were just connected share a plan.
+//! Debounces planning after remote nodes connect.
 //!
-//! Each needs a new one, and so does whatever is found there. A lost member may have been connected to
-//! many remote nodes, and in a large cluster one plan after the other would take longer than all the rest.
-//! So a plan waits for further news of this kind, not much longer than it takes to make one.
+//! Each new connection needs a new plan, and so does each resource found there. A lost member may have hosted
+//! many connections, and in a large cluster one plan per event would dominate the recovery time. Planning
+//! therefore waits for further such events, but not much longer than a plan takes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use membership_base::Instant;
 
-/// How long a plan waits without any news: twice as long as the last one took, within these limits.
+/// Bounds of the debounce delay, which is twice the last planning time.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How long a plan waits in all.
+/// Maximum total delay.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// The news that a plan waits for.
+/// The outstanding events that planning waits for.
 #[derive(Debug, Default)]
 pub(crate) struct Connecting {
-    /// Remote nodes, each with a resource that the member that has connected looks for there.
+    /// Outstanding probes on newly connected remote nodes, as (node, resource).
     probes: BTreeSet<(String, String)>,
-    /// When the plan is made if nothing more is heard, and when at the latest.
+    /// The debounce deadline and the hard deadline.
     wait: Option<(Instant, Instant)>,
 }
 
 impl Connecting {
-    /// A member has connected to a remote node, and looks for these resources there.
+    /// Records the probes that a member runs on a newly connected remote node.
     pub(crate) fn expect_probes(&mut self, node: &str, resources: impl Iterator<Item = String>) {
         self.probes.retain(|(known, _)| known != node);
         self.probes.extend(resources.map(|resource| (node.to_owned(), resource)));
     }
 
-    /// A member has looked for a resource on a remote node. Returns whether that was because it has just
-    /// connected.
+    /// Records a probe result from a remote node. Returns whether the probe was due to a new connection.
     pub(crate) fn found(&mut self, node: &str, resource: &str) -> bool {
         self.probes.remove(&(node.to_owned(), resource.to_owned()))
     }
 
-    /// Whether something is still looked for on one of the remote nodes that are connected.
+    /// Whether a probe is outstanding on any connected remote node.
     pub(crate) fn is_probing(&self, is_connected: impl Fn(&str) -> bool) -> bool {
         self.probes.iter().any(|(node, _)| is_connected(node))
     }
 
-    /// There is news, and more may follow; the last plan `took` this long.
+    /// Restarts the debounce delay after an event. `took` is the last planning time.
     pub(crate) fn heard(&mut self, now: Instant, took: Duration) {
         let latest = self.wait.map_or(now + WAIT_MAX, |(_, latest)| latest);
         let pause = (took * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         self.wait = Some((latest.min(now + pause), latest));
     }
 
-    /// Whether the plan has waited for long enough.
+    /// Whether the delay has expired.
     pub(crate) fn is_late(&self, now: Instant) -> bool {
         self.wait.is_some_and(|(until, _)| until <= now)
     }
 
-    /// No plan waits any longer.
+    /// Cancels the delay.
     pub(crate) fn end_wait(&mut self) {
         self.wait = None;
     }
 
-    /// When the plan has waited for long enough.
+    /// The time at which the delay expires.
     pub(crate) fn timer(&self) -> Option<Instant> {
         self.wait.map(|(until, _)| until)
     }
@@ -103,7 +102,7 @@ mod tests {
         connecting.expect_probes("far", ["db", "web"].map(str::to_owned).into_iter());
         assert!(connecting.is_probing(|node| node == "far"));
         assert!(!connecting.is_probing(|_| false));
-        // It is connected again.
+        // The node reconnects.
         connecting.expect_probes("far", ["db".to_owned()].into_iter());
         assert!(connecting.found("far", "db") && !connecting.found("far", "db"));
         assert!(!connecting.is_probing(|_| true));

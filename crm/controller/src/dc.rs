@@ -1,7 +1,6 @@
-//! The DC: what one member does in addition to what every member does.
+//! The DC's state machine, which one member runs in addition to its member duties.
 //!
-//! It is a machine of its own. It gets [`Input`]s together with what its member knows about the
-//! cluster, which it only reads, and returns effects.
+//! It receives [`Input`]s together with read-only access to the member's cluster state, and returns effects.
 
 mod blocked;
 mod connections;
@@ -41,51 +40,50 @@ use crate::{
     CibChange, Effect, Fenced, Level, Message, NEVER, Phase, Setup, Subject, Underway, WireReport,
 };
 
-/// How long a partition that has just gained quorum waits for missing nodes. When a network
-/// recovers, its parts do not find each other at the same moment, and the first two would otherwise
-/// fence a third that is about to join them.
+/// Grace period for missing nodes after a partition gains quorum. When a network recovers, the nodes do not
+/// all reconnect at once, and the first two would otherwise fence a third that is about to join.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// The pause after a plan that could not be made; it doubles each time, up to an hour.
+/// Initial backoff after a failed plan; doubles each time, up to an hour.
 const PLAN_PAUSE: Duration = Duration::from_secs(60);
 
-/// How many operations may run on a remote node at a time, unless `node-action-limit` is set: nobody
-/// tells its load.
+/// Default limit on concurrent operations per remote node, which does not report its load. Overridden by
+/// `node-action-limit`.
 const REMOTE_ACTIONS: usize = 8;
 
-/// What the DC's member passes on to it.
+/// Inputs that the member forwards to its DC machine.
 pub(crate) enum Input {
     /// These members have left. Nothing else is done until a DC is elected again.
     Lost(Vec<NodeId>),
-    /// This node was elected: the members have greeted and hold the same CIB. The daemons of the
-    /// `restarted` members have restarted since the previous view.
+    /// This node was elected: all members have joined and hold the same CIB. The daemons of the `restarted`
+    /// members have restarted since the previous view.
     Elected { restarted: Vec<NodeId> },
     /// The partition has gained or lost quorum.
     QuorumChanged,
     /// The CIB has changed.
     CibChanged(CibChange),
-    /// Nodes were removed, or somebody has changed what the DC records about the nodes.
+    /// Nodes were removed, or a client has changed the node states that the DC maintains.
     RecordNodes,
     /// An operation has ended.
     Result(Box<WireReport>),
-    /// A node has done what it was told, and there is no result to report.
+    /// A node has completed a request that has no result to report.
     Acknowledged { tag: String },
     /// A node has refused an operation because the membership changed in the meantime.
     Refused { tag: String },
-    /// Somebody has run a cleanup of a resource, or of all, on a node.
+    /// A client has cleaned up one or all resources on a node.
     Cleaned { node: String, resource: Option<String> },
     /// A member has lost its connection to this remote node.
     RemoteLost { node: String },
     /// A member asks for a new plan, for this reason.
     Replan(String),
-    /// Nobody waits any longer for this missing node, for this reason.
+    /// This missing node was declared lost, for this reason.
     GivenUp(NodeId, Reason),
-    /// The former DC hands over its stories of absences.
+    /// The former DC hands over its outage timelines.
     Absences(Vec<Absence>),
     /// The plan that [`Effect::Schedule`] requested.
     Planned { plan: u32, result: Result<Transition, String>, input: Option<String> },
-    /// A fencing operation has ended, whoever requested it. These resources may have `arrived` from
-    /// the node unnoticed, on these members.
+    /// A fencing operation has ended, regardless of its requester. The resources in `arrived` may have
+    /// migrated unnoticed from the fenced node to these members.
     Fenced { fenced: Fenced, arrived: Vec<(NodeId, String)> },
 }
 
@@ -95,36 +93,36 @@ pub(crate) struct Dc {
     pace: Pace,
     /// Counts the plans that this node has requested, over all its terms as DC.
     pub(crate) plans: u32,
-    /// Why the last plan was made.
+    /// The reason for the last plan.
     reason: String,
-    /// Whether there was nothing to do. Of such plans in a row, only the first one's input is kept.
+    /// Whether the last plan was empty. Of consecutive empty plans, only the first one's input is saved.
     idle: bool,
     execution: Option<Execution>,
-    /// Operations that nodes have not answered, whichever transition or DC requested them.
+    /// In-flight operations, from any transition or DC.
     pending: PendingOperations,
     post_notifications: PostNotifications,
     fences: Fences,
     retries: Retries,
-    /// When a node that has as many operations as its load allows may get another one.
+    /// The time at which a throttled node may get another operation.
     room_at: Option<Instant>,
     /// Counts the probes for resources that may have arrived unnoticed.
     reprobes: u32,
-    /// In a starting cluster: how long to wait for the other nodes.
+    /// In a starting cluster, the deadline for the other nodes to join.
     wait_until: Option<Instant>,
     awaiting: Awaiting,
     pub(crate) absences: Absences,
-    /// When to plan again even if nothing has changed.
+    /// Time of the next periodic recheck.
     recheck_at: Instant,
     connecting: Connecting,
-    /// How many plans in a row could not be made.
+    /// Number of consecutive failed plans.
     failed_plans: u32,
-    /// Members that were told to leave in this view.
+    /// Members that were granted shutdown in this view.
     leaving: BTreeSet<NodeId>,
-    /// What the members were told in this view about nodes that cannot leave.
+    /// The blocked shutdowns that were broadcast in this view.
     detained: BTreeMap<NodeId, String>,
-    /// Why transitions do not complete, as the CIB has it.
+    /// The reason why transitions do not complete, as recorded in the CIB.
     blocked: Option<String>,
-    /// Whether that is an action that keeps failing.
+    /// Whether that reason is an action that keeps failing.
     is_retrying: bool,
     fail_counts: FailCounts,
     pub(crate) effects: VecDeque<Effect>,
@@ -133,7 +131,7 @@ pub(crate) struct Dc {
 /// The messages to broadcast after one step.
 #[derive(Default)]
 struct Orders {
-    /// The operations that start with it, by the name of the node that they are for.
+    /// The operations that start in this step, by target node name.
     pending: BTreeMap<String, History>,
     messages: Vec<Message>,
 }
@@ -184,8 +182,7 @@ impl Dc {
         match input {
             Input::Lost(nodes) => self.lost(now, cluster, &nodes),
             Input::Elected { restarted } => {
-                // A daemon that was restarted between two views does not know what it had been
-                // told.
+                // A daemon that restarted between two views has lost its earlier requests.
                 if !restarted.is_empty() {
                     self.lost(now, cluster, &restarted);
                 }
@@ -206,7 +203,7 @@ impl Dc {
                     self.want("the membership changed");
                 }
             }
-            // Whatever failed there may be retried immediately.
+            // After a cleanup, failed actions may be retried immediately.
             Input::Cleaned { node, resource } => {
                 self.retries.forget(Some(&node), resource.as_deref());
                 if let Some(resource) = resource {
@@ -218,7 +215,7 @@ impl Dc {
                 self.lose_track();
                 self.want("the connection to a remote node is lost");
             }
-            // What is found on a remote node may be the reason, and there may soon be more of it.
+            // The cause may be a probe result from a remote node, and more may follow.
             Input::Replan(reason) if self.connecting.timer().is_some() => {
                 self.share_plan(now, &reason);
             }
@@ -256,7 +253,7 @@ impl Dc {
         }
         self.expire(now, cluster);
         self.drop_stale_notifications();
-        // First, or a transition whose actions wait for these would end as incomplete.
+        // Send these first, or a transition whose actions wait for them would end as incomplete.
         self.send_post_notifications(now, cluster);
         self.start_actions(now, cluster);
         self.request_fences(now, cluster, brake);
@@ -321,7 +318,7 @@ impl Dc {
         }
     }
 
-    /// Operations on nodes that are gone will never be answered.
+    /// Drops the operations on lost nodes, which will never be answered.
     fn lost(&mut self, now: Instant, cluster: &Cluster, nodes: &[NodeId]) {
         let names: Vec<String> = nodes.iter().map(|id| cluster.name(*id).to_owned()).collect();
         self.want(&match names.is_empty() {
@@ -336,7 +333,7 @@ impl Dc {
         self.fences.release();
     }
 
-    /// A member that was cut off may have completed operations that nobody else heard of.
+    /// Drops operations whose results were lost while their member was partitioned.
     fn forget_pending(&mut self, now: Instant, cluster: &Cluster) {
         let hellos = &cluster.hellos;
         let forgotten = self.pending.forgotten(|node| hellos.get(&node).map(|h| &*h.busy));
@@ -345,7 +342,7 @@ impl Dc {
         }
     }
 
-    /// Records the members, and takes over what they are doing.
+    /// Records the members, and adopts their in-flight operations.
     fn begin_view(&mut self, now: Instant, cluster: &Cluster) {
         self.leaving.clear();
         self.detained.clear();
@@ -379,9 +376,8 @@ impl Dc {
         self.want("the membership changed");
     }
 
-    /// Records in the CIB which nodes exist and what state they are in, and the options that other
-    /// programs look for. That a node is down is only repeated within a view: in a later one, somebody may
-    /// have met it since.
+    /// Records the nodes, their states, and the options that other programs read in the CIB. A "down" state
+    /// is only repeated within a view: by a later one, another member may have seen the node.
     fn record_nodes(&mut self, cluster: &Cluster, repeats: bool) {
         let setup = &cluster.setup;
         // Separate from the node states, which have to be written before a plan is made: without
@@ -427,7 +423,7 @@ impl Dc {
         }
     }
 
-    /// Operations without an answer in time are given up, and the resource is probed again.
+    /// Abandons operations that have timed out without a result, and probes their resources again.
     fn expire(&mut self, now: Instant, cluster: &Cluster) {
         for PendingOperation { to, what, action, .. } in self.pending.late(now) {
             let node = match cluster.node_id(&what.node) {
@@ -445,8 +441,7 @@ impl Dc {
         }
     }
 
-    /// Starts the actions that are ready. The CIB records an operation as pending before anybody
-    /// starts it.
+    /// Starts the ready actions. Each operation is recorded as pending in the CIB before it starts.
     fn start_actions(&mut self, now: Instant, cluster: &Cluster) {
         let mut orders = Orders::default();
         while let Some(action) = self.next_action(now, cluster) {
@@ -486,8 +481,8 @@ impl Dc {
         self.execution.as_mut()?.next(apart, held)
     }
 
-    /// The names of the nodes that have as many operations as their load allows, and of those (`true`)
-    /// that are connecting to as many remote nodes as they may.
+    /// The names of the nodes that have reached their operation limit, or (`true`) their limit of concurrent
+    /// remote connection attempts.
     fn full_nodes(&mut self, now: Instant, cluster: &Cluster) -> Vec<(String, bool)> {
         let mut full = self.pending.busy(now);
         full.retain(|(name, connections), (count, _)| {
@@ -547,7 +542,7 @@ impl Dc {
                 return self.completed(action.id);
             }
         }
-        // The plan names a router as well, but the connection may have moved since.
+        // The plan also names a connection host, but the connection may have moved since.
         let node = action.on_node.as_deref().and_then(|name| cluster.carrier(name));
         let started = node.and_then(|node| self.order(now, cluster, node, action, orders));
         if started.is_none() {
@@ -556,8 +551,8 @@ impl Dc {
                 None => "its node is not a member".to_owned(),
             };
             if &*action.operation == "notify" {
-                // As if its agent had failed: nothing is to wait for, or to be given up for, a
-                // notification. Who missed a promotion is told once it is found.
+                // Treat this like a failed notify action, which neither blocks nor aborts anything. An
+                // instance that misses a promotion is notified once it is probed.
                 self.log(Level::Notice, format!("{} is skipped: {lacks}", action.key));
                 return self.completed(action.id);
             }
@@ -569,8 +564,8 @@ impl Dc {
         }
     }
 
-    /// An operator has somebody forget a resource who is not there. If the node is known to be
-    /// down, or is a remote node without a connection, this releases the resource from its lock to the node.
+    /// Handles a cleanup of a resource on an absent node. If the node is known to be down, or is a
+    /// disconnected remote node, this releases the resource's shutdown lock.
     fn release(&mut self, cluster: &Cluster, node: String, resource: String) {
         let down = Some(Presence::Lost { known_down: true });
         match cluster.node_id(&node) {
@@ -589,7 +584,7 @@ impl Dc {
         self.effects.push_back(Effect::Cib(vec![forget]));
     }
 
-    /// Orders an action from the node that carries it out; `None` if the action lacks a resource.
+    /// Sends an action to the node that executes it; `None` if the action lacks a resource.
     fn order(
         &mut self,
         now: Instant,
@@ -637,7 +632,7 @@ impl Dc {
             _ => {
                 let operation = operation(action, tag)?;
                 if operation.action == "start" && operation.agent.is_remote_connection() {
-                    // If it was shutting down, that has ended with its last connection.
+                    // Any earlier shutdown request ended with the node's last connection.
                     let ended = Update::new(&operation.resource, "shutdown", Change::Delete);
                     self.effects.push_back(Effect::Attributes(vec![ended]));
                 }
@@ -684,7 +679,7 @@ impl Dc {
         let WireReport { node, operation, outcome, .. } = &report;
         let what = format!("{} of {} on {node}", operation.action, operation.resource);
         if !matches!(&*operation.action, "monitor" | "notify") {
-            // `crm history resource` looks for these words.
+            // `crm history resource` matches on this text.
             let key =
                 format!("{}_{}_{}", operation.resource, operation.action, operation.interval_ms);
             let end = format!("rc={}, {} ms, confirmed=true", outcome.code, report.ran_ms);
@@ -704,10 +699,10 @@ impl Dc {
         if delayed && outcome.status == Status::Cancelled {
             return;
         }
-        // An abandoned transition may still be the current one while the members are unknown.
+        // An aborted transition may still be the current one while the membership is unknown.
         let goes_on = self.execution.as_ref().is_some_and(|e| e.aborted.is_none());
         let counted = goes_on && pending.as_ref().is_some_and(|f| f.action.is_some());
-        // With `on-fail="ignore"`, the actions that depend on it go on.
+        // With `on-fail="ignore"`, dependent actions continue.
         let ignores = |(n, v): &(String, String)| n == "CRM_meta_on_fail" && v == "ignore";
         let ignored = !good && pending.is_some() && operation.params.iter().any(ignores);
         if !good {
@@ -718,18 +713,18 @@ impl Dc {
         match (pending.map(|f| f.action), &mut self.execution) {
             (Some(Some(id)), Some(execution)) if good => execution.complete(id),
             (Some(Some(id)), Some(execution)) => execution.fail(id, &unexpected(&report)),
-            // Its transition did not wait for it.
+            // The transition did not wait for this delayed operation.
             (Some(None), _) if delayed => {}
             // A notification changes nothing that a plan is based on.
             _ if operation.action == "notify" => {}
             (Some(_), _) => self.want(&format!("{what} has ended")),
-            // Nobody has waited for it (a restarted daemon looks for what it left running), so a
-            // plan that is being made does not know about it.
+            // The result was not requested (a restarted daemon probes the resources that it left running), so
+            // a plan in progress does not include it.
             (None, _) if operation.interval_ms == 0 => self.want(&format!("{what} has ended")),
             (None, _) => {}
         }
         if !good {
-            // As with any other news, nodes whose fence has failed too often get another attempt.
+            // As after any other change, retry fencing that has exhausted its attempts.
             self.fences.try_again(now, cluster.options.fencing_attempts);
             self.want(&unexpected(&report));
         }
@@ -739,7 +734,7 @@ impl Dc {
         if good && let Some(change) = Connected::by(&report) {
             self.connection_changed(now, cluster, &report.operation.resource, change);
         }
-        // The connection to a remote node arrives only when its target continues it.
+        // A remote connection moves only when the target completes the migration.
         let is_connection = report.operation.agent.is_remote_connection();
         let target = migrates_to(&report.operation).filter(|_| !counted && !is_connection);
         if let Some(target) = target.and_then(|name| cluster.node_id(name)) {
@@ -747,8 +742,8 @@ impl Dc {
         }
     }
 
-    /// The resource may have arrived on the node, unplanned, after the node was probed. Nothing is
-    /// done with the resource until the node has discarded the result of that probe.
+    /// Reprobes a resource that may have arrived on the node, unplanned, after the last probe. The resource
+    /// is blocked until the node has discarded that probe's result.
     fn reprobe(&mut self, now: Instant, cluster: &Cluster, to: NodeId, resource: String) {
         if !cluster.is_member(to) {
             return;
@@ -772,8 +767,8 @@ impl Dc {
         }
     }
 
-    /// Ends the transition once none of its operations are under way, or when it is given up:
-    /// operations and fences that it has started then go on without it.
+    /// Ends the transition once it has no operations in flight, or when it is aborted. Operations and fencing
+    /// that it has started then continue without it.
     fn finish(&mut self, now: Instant, cluster: &Cluster) {
         self.plan_for_connected(now, cluster);
         let Some(execution) = &mut self.execution else { return };
@@ -828,7 +823,7 @@ fn remote_of(cluster: &Cluster, action: &Action) -> Option<String> {
     name.map(str::to_owned)
 }
 
-/// Whether an action is carried out on this node.
+/// Whether an action is executed on this node.
 fn runs_on(action: &Action, node: &str) -> bool {
     action.on_node.as_deref() == Some(node)
 }

@@ -7,7 +7,7 @@ use crm_graph::{Action, Transition};
 use crate::history::recorded_action;
 use crate::{Effect, WireReport};
 
-/// What a failed start and a failed stop add to the fail count, according to the last plan.
+/// The fail count increments for a failed start and a failed stop, from the last plan.
 pub(crate) struct FailCounts {
     start_offset: String,
     stop_offset: String,
@@ -27,9 +27,9 @@ impl FailCounts {
         }
     }
 
-    /// Counts a failure as Pacemaker does: a failed stop (and start, depending on the option) sets
-    /// the fail count to INFINITY, other failures add one, probes and migrations do not count. One
-    /// that its transition has `ignored` only gets a time.
+    /// Counts a failure as Pacemaker does: a failed stop (and start, depending on the option) sets the fail
+    /// count to INFINITY, other failures add one, and probes and migrations do not count. An `ignored`
+    /// failure only updates the timestamp.
     pub(crate) fn failure(&self, at_s: u64, report: &WireReport, ignored: bool) -> Option<Effect> {
         let (operation, action) = (&report.operation, recorded_action(report));
         let is_probe = action == "monitor" && operation.interval_ms == 0;
@@ -53,7 +53,7 @@ impl FailCounts {
     }
 }
 
-/// Carries out an action that clears the fail counts of a resource on a node.
+/// Executes an action that clears the fail counts of a resource on a node.
 pub(crate) fn clear(action: &Action) -> Vec<Effect> {
     let (Some(node), Some(resource)) = (&action.on_node, &action.resource) else {
         return Vec::new();

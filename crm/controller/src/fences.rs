@@ -1,4 +1,4 @@
-//! Fences: which are wanted, which have been requested, and when to try again.
+//! Tracks the DC's planned and requested fencing, and its retries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,56 +11,54 @@ use crate::brake::{Brake, PRESENT, Verdict};
 use crate::cluster::Cluster;
 use crate::{Effect, Level, MemberFence, Message, NEVER, Subject};
 
-/// The longest pause between two attempts to fence the same node.
+/// Maximum backoff between attempts to fence the same node.
 const FENCE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The minimum time for a node to come back after a fence that may have hit a later incarnation
-/// than the one it was meant for.
+/// Minimum grace period for a node to rejoin after fencing that may have hit a later incarnation than
+/// intended.
 const RETURN_PAUSE_MIN: Duration = Duration::from_secs(5);
-/// The maximum, however often that has happened in a row.
+/// Upper bound of that grace period, which grows with each consecutive occurrence.
 const RETURN_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The name of a node, and whether it is unfenced (`on`) instead of fenced. The two are kept apart:
-/// one must never pass for the other, nor use up its attempts.
+/// The name of a node, and whether the action is unfencing (`on`). Fencing and unfencing are tracked
+/// separately: neither may count as the other, nor use up its attempts.
 type Key = (String, bool);
 
 fn key(target: &str, action: &str) -> Key {
     (target.to_owned(), action == "on")
 }
 
-/// The fences of a DC.
+/// The DC's fencing state.
 #[derive(Default)]
 pub(crate) struct Fences {
     fences: BTreeMap<Key, Fence>,
-    /// How often fencing a node has failed in a row, and when to try again.
+    /// Number of consecutive failures per node, and the time of the next retry.
     failures: BTreeMap<Key, (u32, Instant)>,
-    /// Nodes that were fenced after they had already come back.
+    /// Nodes that had already rejoined when their fencing was confirmed.
     returns: BTreeMap<String, Return>,
     /// The number of requests so far; the latest one has this ticket.
     tickets: u64,
 }
 
-/// A fence that a transition wants, or that is under way, or both.
+/// Fencing that is planned by the current transition, in flight, or both.
 #[derive(Clone, Debug)]
 pub(crate) struct Fence {
-    /// The action that the current transition wants.
+    /// The fencing action that the current transition requests.
     action: String,
-    /// The incarnation of the node that is to end.
+    /// The incarnation to fence.
     incarnation: Option<Incarnation>,
-    /// The action of the current transition that waits for it.
+    /// The action of the current transition that waits for the result.
     pub(crate) action_id: Option<u32>,
-    /// When it may be requested.
+    /// Earliest time for the request.
     not_before: Instant,
     /// The resource whose failure is the reason, if any; without the number of an instance.
     failed: Option<String>,
     /// `priority-fencing-delay`, if it applies to the node.
     delay_ms: u64,
-    /// Node attributes that tell later plans by which devices, with which parameters, the node was
-    /// unfenced.
+    /// Node attributes that record for later plans which devices and parameters unfenced the node.
     unfenced_by: Vec<(&'static str, String)>,
-    /// The fencing operation on this target that this DC has requested. There is only one at a
-    /// time, because what it means for a later incarnation of the target is known only when it
-    /// ends.
+    /// This DC's in-flight request for the target. There is at most one, because its effect on a later
+    /// incarnation is known only when it ends.
     pub(crate) request: Option<Request>,
 }
 
@@ -69,7 +67,7 @@ pub(crate) struct Fence {
 pub(crate) struct Request {
     pub(crate) ticket: u64,
     at: Instant,
-    /// It was asked to stop if it has not done anything yet.
+    /// The request was withdrawn, which cancels it if it has not begun.
     pub(crate) withdrawn: bool,
     /// The target was not a member. If it returns before the operation begins, it is not fenced.
     pub(crate) missing: bool,
@@ -77,32 +75,32 @@ pub(crate) struct Request {
     unfenced_by: Vec<(&'static str, String)>,
 }
 
-/// A node whose fence came too late for the incarnation that it was meant for.
+/// A node whose fencing completed too late for the intended incarnation.
 #[derive(Clone, Copy, Debug)]
 struct Return {
-    /// How often in a row.
+    /// Number of consecutive occurrences.
     count: u32,
     /// The node is expected back by then.
     until: Instant,
 }
 
 impl Fence {
-    /// Whether it can be requested, apart from what concerns other nodes.
+    /// Whether the request is due, ignoring conditions on other nodes.
     fn is_due(&self, now: Instant) -> bool {
         self.request.is_none() && self.action_id.is_some() && self.not_before <= now
     }
 }
 
 impl Fences {
-    /// Whether fencing a node has failed so often that it is not tried again until something
-    /// changes.
+    /// Whether fencing a node has exhausted its attempts, and is not retried until something changes.
     pub(crate) fn is_given_up(&self, target: &str, action: &str, attempts_max: u32) -> bool {
         let failed = self.failures.get(&key(target, action));
         failed.is_some_and(|(count, _)| *count >= attempts_max)
     }
 
-    /// Whether the action fences such a node. What depends on it waits as well; the rest of the
-    /// plan is carried out. A start waits for an unfencing of its node that an earlier plan has requested.
+    /// Whether the action must wait: it fences a node whose attempts are exhausted, or starts a resource on a
+    /// node that an earlier plan is still unfencing. Dependent actions wait too; the rest of the plan
+    /// proceeds.
     pub(crate) fn holds(&self, action: &Action, attempts_max: u32) -> bool {
         let Some(node) = action.on_node.as_deref() else { return false };
         match &*action.operation {
@@ -112,23 +110,23 @@ impl Fences {
         }
     }
 
-    /// The nodes that are being unfenced although the current plan does not ask for it.
+    /// The nodes that are being unfenced although the current plan does not request it.
     pub(crate) fn unfences_apart(&self) -> impl Iterator<Item = &str> {
         let requests = self.fences.iter().filter(|((_, on), _)| *on);
         let apart = requests.filter(|(_, f)| f.request.as_ref().is_some_and(|r| r.withdrawn));
         apart.filter(|(_, fence)| fence.action_id.is_none()).map(|((target, _), _)| target.as_str())
     }
 
-    /// Something has changed: nodes whose fence has failed too often get another attempt.
+    /// Allows another attempt for nodes whose attempts are exhausted, after a cluster change.
     pub(crate) fn try_again(&mut self, now: Instant, attempts_max: u32) {
         for (count, at) in self.failures.values_mut().filter(|(count, _)| *count >= attempts_max) {
             (*count, *at) = (attempts_max.saturating_sub(1), now);
         }
     }
 
-    /// The current transition wants a node fenced. Waits for an operation that is already under
-    /// way, or will request one: after a failure only once the pause is over, and not while the
-    /// node may be on its way back from another fence.
+    /// Registers a fencing action of the current transition. It attaches to an in-flight operation, or is
+    /// requested later: after the backoff of a failure, and not while the node may be rejoining after earlier
+    /// fencing.
     pub(crate) fn want(&mut self, now: Instant, action: &Action, incarnation: Option<Incarnation>) {
         let target = action.on_node.as_deref().unwrap_or_default();
         let key = key(target, how(action));
@@ -156,14 +154,14 @@ impl Fences {
         self.fences.insert(key, fence);
     }
 
-    /// The transition is over: operations that it has requested go on without it.
+    /// Detaches from the finished transition; requested operations continue.
     pub(crate) fn release(&mut self) {
         self.fences.values_mut().for_each(|fence| fence.action_id = None);
         self.fences.retain(|_, fence| fence.request.is_some());
     }
 
-    /// A new plan is in force. Returns the tickets of operations that it does not want: they are
-    /// asked to stop if they have not done anything yet.
+    /// Called for a new plan. Returns the tickets of operations that it no longer needs, which are withdrawn
+    /// if they have not begun.
     pub(crate) fn withdraw_unwanted(&mut self, transition: &Transition) -> Vec<u64> {
         let wanted = |(target, on): &Key| {
             let actions = transition.synapses.iter().map(|synapse| &synapse.action);
@@ -181,12 +179,12 @@ impl Fences {
         tickets
     }
 
-    /// These nodes are lost. A new loss does not count as another failed attempt.
+    /// Handles lost nodes. A new loss resets the count of failed attempts.
     pub(crate) fn lost(&mut self, now: Instant, lost: &[String]) {
         for name in lost {
             self.failures.retain(|(target, _), _| target != name);
             let fence = self.fences.get_mut(&(name.clone(), false));
-            // Nor is it the result of a fence that ended some time ago.
+            // Nor is the loss attributed to fencing that ended some time ago.
             if fence.as_ref().is_none_or(|fence| fence.request.is_none()) {
                 self.returns.retain(|node, expected| node != name || expected.until > now);
             }
@@ -196,7 +194,7 @@ impl Fences {
         }
     }
 
-    /// Holds back fences that would not help; returns what the members have to know.
+    /// Applies the fencing rate limit, and returns the messages for the members.
     pub(crate) fn brake(
         &mut self,
         now: Instant,
@@ -214,8 +212,8 @@ impl Fences {
             let (target, resource) = (target.clone(), resource.clone());
             let asked = MemberFence { target, incarnation, resource };
             match brake.verdict(now, &asked, &cluster.options, nodes) {
-                // A fence may stay due for a while. Repeating the message would have this node
-                // decide again when it is delivered, and repeat it without end.
+                // Fencing may stay due for a while. Broadcast only once: each delivery makes this node decide
+                // again, which would loop forever.
                 Verdict::Fence => {
                     if brake.note(now, asked.clone(), 0) {
                         messages.push(Message::MemberFence(asked));
@@ -231,11 +229,11 @@ impl Fences {
         messages
     }
 
-    /// Requests the fences that are due.
+    /// Requests the fencing that is due.
     pub(crate) fn request(&mut self, now: Instant, cluster: &Cluster) -> Vec<Effect> {
         let (local, timeout_ms) = (cluster.local_name(), cluster.options.fencing_timeout_ms);
-        // A reboot is an "off" followed by an "on": if this node lost its own power in between, the
-        // target would stay off. The survivors fence the others.
+        // A reboot is an "off" followed by an "on": if this node lost power in between, the target would stay
+        // off. Leave the other targets to the survivors.
         let own = self.fences.get(&(local.to_owned(), false));
         let doomed = own.is_some_and(|own| own.request.is_some() || own.is_due(now));
         let mut effects = Vec::new();
@@ -251,7 +249,7 @@ impl Fences {
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =
                 Some(Request { ticket, at: now, withdrawn: false, missing, unfenced_by });
-            // `crm history node` looks for this line, and for the one about lost nodes.
+            // `crm history node` matches on this line, and on the one about lost nodes.
             let text = match on {
                 true => format!("node {target} will be unfenced"),
                 false => format!("crmd: Node {target} will be fenced ({})", fence.action),
@@ -274,7 +272,7 @@ impl Fences {
         effects
     }
 
-    /// When the fences that are wanted may be requested. `local` is the name of this node.
+    /// The times at which planned fencing becomes due. `local` is the name of this node.
     pub(crate) fn timers(&self, local: &str) -> impl Iterator<Item = Instant> {
         let own = self.fences.get(&(local.to_owned(), false));
         let doomed = own.is_some_and(|own| own.request.is_some());
@@ -282,8 +280,7 @@ impl Fences {
         self.fences.values().filter(waits).map(|fence| fence.not_before)
     }
 
-    /// Some operations on a node have ended: returns the one that this DC has requested, if it is
-    /// among them.
+    /// Handles finished operations on a node, and returns this DC's request if it is among them.
     pub(crate) fn answered(
         &mut self,
         (target, action): (&str, &str),
@@ -293,8 +290,8 @@ impl Fences {
         fence.request.take_if(|request| tickets.contains(&request.ticket))
     }
 
-    /// By which devices a node was unfenced, as node attributes: as when this DC requested it, or
-    /// as the current transition wants it if somebody else did.
+    /// The node attributes that record which devices unfenced a node: from this DC's request, or from the
+    /// current transition if there was another requester.
     pub(crate) fn unfenced_by(
         &self,
         target: &str,
@@ -310,8 +307,8 @@ impl Fences {
         wanted.is_some_and(|f| f.action_id.is_some() && f.unfenced_by != request.unfenced_by)
     }
 
-    /// It has been done: the intended incarnation has ended, or the node is unfenced. Returns what
-    /// was known about it.
+    /// Records that the intended incarnation was fenced, or that the node was unfenced. Returns the removed
+    /// entry.
     pub(crate) fn confirmed(&mut self, target: &str, action: &str) -> Option<Fence> {
         let key = key(target, action);
         self.failures.remove(&key);
@@ -321,12 +318,11 @@ impl Fences {
         self.fences.remove(&key)
     }
 
-    /// The power was cut, and the target is, or was in the meantime, in a later incarnation than
-    /// the one that was to end. Nobody can tell whether that incarnation ended with it or began
-    /// after it, only that the node is or was on its way back. Fencing it again immediately would
-    /// hit the next incarnation, and then the one after that. So a node that is lost by then gets
-    /// time to return: at least as long as the operation took, and longer each time. Returns how
-    /// long.
+    /// Handles successful fencing whose target has meanwhile been seen in a later incarnation. That
+    /// incarnation may have been killed by the fencing or started after it; either way, the node is or was
+    /// rejoining. Fencing it again immediately would hit the next incarnation, in a loop. A node that is lost
+    /// by then therefore gets a grace period: at least the duration of the operation, and longer each time.
+    /// Returns the grace period.
     pub(crate) fn too_late(
         &mut self,
         now: Instant,
@@ -349,8 +345,7 @@ impl Fences {
         pause
     }
 
-    /// A withdrawn operation was not carried out. If a later plan wants it after all, it is
-    /// requested again.
+    /// Handles an operation that was withdrawn before it ran. It is requested again if a later plan needs it.
     pub(crate) fn withdrawn(&mut self, target: &str, action: &str) {
         let key = key(target, action);
         if self.fences.get(&key).is_some_and(|fence| fence.action_id.is_none()) {
@@ -358,8 +353,7 @@ impl Fences {
         }
     }
 
-    /// The requested operation has failed, and is not repeated until a pause is over. Returns the
-    /// action that waits for it.
+    /// Records a failed operation and starts its backoff. Returns the action that waits for it.
     pub(crate) fn failed(&mut self, now: Instant, target: &str, action: &str) -> Option<u32> {
         let key = key(target, action);
         let (count, at) = self.failures.entry(key.clone()).or_insert((0, now));
@@ -370,7 +364,7 @@ impl Fences {
     }
 }
 
-/// What a fencing action of a transition does: `reboot`, `off` or `on`.
+/// The operation of a transition's fencing action: `reboot`, `off` or `on`.
 fn how(action: &Action) -> &str {
     action.attribute("CRM_meta_stonith_action").unwrap_or("reboot")
 }

@@ -1,4 +1,4 @@
-//! The operation history of a node, from which plans learn what runs there.
+//! A node's operation history, from which plans determine the state of its resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use crm_executor::{Agent, Operation, Status, code, ends_monitors};
 use crate::WireReport;
 use crate::underway::SHUTDOWN_LOCK;
 
-/// What Pacemaker calls a failure that no operation has found.
+/// Pacemaker's operation name for an injected failure.
 const SIMULATED: &str = "asyncmon";
 
-/// The value of a lock that has ended.
+/// The value of a released shutdown lock.
 const RELEASED: u64 = 0;
 
-/// What a node has done, by resource.
+/// A node's operation history, by resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
     records: BTreeMap<String, ResourceRecord>,
@@ -30,13 +30,12 @@ impl From<BTreeMap<String, ResourceRecord>> for History {
     }
 }
 
-/// A parameter of an operation whose failure does not have a node fenced.
+/// Parameter that marks an operation whose failure must not cause fencing.
 pub(crate) const FENCE_HELD: &str = "CRM_meta_fence_held";
 
 impl History {
-    /// Goes on with the history of a remote node whose connection has moved here. Its repeated monitors
-    /// have ended with the former connection: returns the changes of the CIB from which the next plan
-    /// learns that.
+    /// Adopts the history of a remote node whose connection has moved here. Its recurring monitors ended with
+    /// the previous connection; the returned CIB updates record that for the next plan.
     pub(crate) fn taken_over(
         node: &str,
         mut resources: BTreeMap<String, ResourceRecord>,
@@ -59,13 +58,13 @@ impl History {
         (History { records: resources, abandoned }, updates)
     }
 
-    /// The highest number of a call.
+    /// The highest call id.
     pub(crate) fn last_call(&self) -> u32 {
         let operations = self.records.values().flat_map(|record| record.operations.values());
         operations.filter_map(|op| op.result.as_ref()).map(|r| r.call).max().unwrap_or(0)
     }
 
-    /// Whether the last thing that was done with a resource was to migrate it away.
+    /// Whether the resource's last operation was a migration to another node.
     pub(crate) fn has_moved_away(&self, resource: &str) -> bool {
         let record = self.records.get(resource);
         let last = record.and_then(|r| r.operations.get(&format!("{resource}_last_0")));
@@ -118,19 +117,19 @@ impl History {
             entry.operations.remove(&pending);
         }
         let mut updates = Vec::new();
-        // A cancelled operation says nothing about the resource.
+        // A cancelled operation gives no information about the resource.
         if report.outcome.status != Status::Cancelled {
             entry.shutdown_lock = lock(report).or(entry.shutdown_lock.map(|_| RELEASED));
             let prefix = format!("{}_monitor_", operation.resource);
             let monitors_ended = match operation.action.as_str() {
                 // A monitor that failed before would count again once the resource is started.
                 "stop" => succeeded(report),
-                // As the resource stays after all, the next plan has to see that it is not monitored.
+                // The resource stays after all, so the next plan must see that it is not monitored.
                 "migrate_to" => !succeeded(report),
                 action => ends_monitors(action),
             };
             if monitors_ended {
-                // One that is pending reports its own end, or was ordered later.
+                // A pending monitor reports its own end, or was requested later.
                 let stops = matches!(operation.action.as_str(), "stop" | "migrate_to");
                 let has_ended = |id: &String, op: &mut OperationRecord| {
                     id.starts_with(&prefix) && (stops || op.result.is_some())
@@ -159,8 +158,8 @@ impl History {
         updates
     }
 
-    /// Removes the abandoned operations of a resource that has been stopped, and returns their ids. With
-    /// them it would count as active, and every plan would stop it again.
+    /// Removes the abandoned operations of a stopped resource, and returns their ids. They would make it
+    /// count as active, and every plan would stop it again.
     fn take_abandoned(&mut self, resource: &str) -> Vec<String> {
         let Some(entry) = self.records.get_mut(resource) else { return Vec::new() };
         let is_abandoned = |_: &String, op: &mut OperationRecord| {
@@ -169,7 +168,7 @@ impl History {
         entry.operations.extract_if(.., is_abandoned).map(|(id, _)| id).collect()
     }
 
-    /// Copies the digests of the entries that are for the same calls as those here.
+    /// Copies the digests from edited entries that refer to the same calls.
     pub(crate) fn adopt_digests(&mut self, edited: &BTreeMap<String, ResourceRecord>) {
         let call = |op: &OperationRecord| op.result.as_ref().map(|result| result.call);
         for (resource, record) in &mut self.records {
@@ -184,12 +183,12 @@ impl History {
         }
     }
 
-    /// The resources that it knows about.
+    /// The resources in this history.
     pub(crate) fn resources(&self) -> impl Iterator<Item = &String> {
         self.records.keys()
     }
 
-    /// Forgets a resource, except for operations under way; returns those.
+    /// Removes a resource's history except for its in-flight operations, and returns those.
     pub(crate) fn forget(&mut self, resource: &str) -> Option<History> {
         let entry = self.records.get_mut(resource)?;
         entry.operations.retain(|_, op| op.result.is_none());
@@ -207,8 +206,8 @@ impl History {
         Some(Update::ForgetOperation { node, resource, id })
     }
 
-    /// Marks the failures of a resource, or of all its instances, as no reason to fence this node;
-    /// returns those, if any.
+    /// Marks the failures of a resource, or of all its instances, as exempt from fencing. Returns the changed
+    /// entries, if any.
     pub(crate) fn hold(&mut self, resource: &str, reason: &str) -> Option<History> {
         let mut changed = BTreeMap::new();
         for (name, entry) in self.records.iter_mut().filter(|(name, _)| base_name(name) == resource)
@@ -233,9 +232,8 @@ impl History {
         (!changed.is_empty()).then_some(History::from(changed))
     }
 
-    /// The operation whose failure stands for one that an operator asks for, if the node has the
-    /// resource. One that has been stopped, or is being stopped, cannot fail: it would count as
-    /// active.
+    /// Builds the operation for an injected failure, if the node has the resource. A stopped or stopping
+    /// resource cannot fail, because it would then count as active.
     pub(crate) fn simulate_failure(&self, resource: &str) -> Option<Operation> {
         let ResourceRecord { class, provider, agent, operations, .. } =
             self.records.get(resource)?.clone();
@@ -256,8 +254,8 @@ impl History {
         })
     }
 
-    /// The promotion of this instance of a clone has to be told again, if it is promoted and the others were
-    /// told. Returns what has changed.
+    /// Marks a promoted clone instance's post-notification as outstanding again, if it had been sent. Returns
+    /// the changed entries.
     pub(crate) fn tell_again(&mut self, resource: &str) -> Option<History> {
         let entry = self.records.get_mut(resource)?;
         let last = entry.operations.get(&format!("{resource}_last_0"))?;
@@ -277,15 +275,15 @@ impl History {
         Update::ForgetOperation { node: node_id, resource: operation.resource.clone(), id }
     }
 
-    /// The change that adds it to the CIB.
+    /// Converts the history to a CIB update.
     pub(crate) fn into_update(self, node: NodeIdentity) -> Update {
         Update::History(node, self.records)
     }
 }
 
-/// Since when the resource is locked to this node, if the operation has to do with that. It is
-/// locked by its stop, and stays so until it is started here again, or a probe finds it running. A
-/// start ends the lock even if it fails.
+/// The time of the resource's shutdown lock on this node, if the operation affects it. A stop sets the lock,
+/// which holds until the resource is started here again or a probe finds it running. Even a failed start
+/// releases it.
 fn lock(report: &WireReport) -> Option<u64> {
     let Operation { action, params, .. } = &report.operation;
     let (_, since) = params.iter().find(|(name, _)| name == SHUTDOWN_LOCK)?;
@@ -297,8 +295,7 @@ fn lock(report: &WireReport) -> Option<u64> {
     Some(if stays { since.parse().unwrap_or(RELEASED) } else { RELEASED })
 }
 
-/// Whether the result is the one that the transition key expects. A degraded resource does its
-/// work.
+/// Whether the result is the one that the transition key expects. A degraded result counts as success.
 pub(crate) fn succeeded(report: &WireReport) -> bool {
     let code = match report.outcome.code {
         code::DEGRADED => code::OK,
@@ -309,19 +306,19 @@ pub(crate) fn succeeded(report: &WireReport) -> bool {
         && Tag::parse(&report.operation.tag).is_none_or(|tag| tag.target_rc == code)
 }
 
-/// An unexpected result of a probe is a finding, not a failure.
+/// Whether an operation failed. An unexpected probe result is not a failure.
 fn failed(report: &WireReport) -> bool {
     finding(report).is_none() && !succeeded(report)
 }
 
-/// What a probe has found.
+/// The resource state found by a probe.
 pub(crate) fn finding(report: &WireReport) -> Option<&'static str> {
     let WireReport { operation, outcome, .. } = report;
     crm_history::finding(&operation.action, operation.interval_ms, outcome.code)
         .filter(|_| outcome.status == Status::Done)
 }
 
-/// What has happened, in words, if a result is not the expected one.
+/// Describes an unexpected result.
 pub(crate) fn unexpected(report: &WireReport) -> String {
     let WireReport { node, operation, outcome, .. } = report;
     let Operation { action, resource, .. } = operation;
@@ -336,8 +333,9 @@ pub(crate) fn is_probe(operation: &Operation) -> bool {
     operation.action == "monitor" && operation.interval_ms == 0
 }
 
-/// Failed probes and recurring operations have an entry each; of all others only the last is kept. A
-/// simulated failure does not replace it, as it tells whether the resource is promoted.
+/// The id of an operation's history entry. Failed probes and recurring operations have their own entries; of
+/// all others only the last is kept. An injected failure does not replace that one, which records whether the
+/// resource is promoted.
 fn operation_id(operation: &Operation) -> String {
     if operation.action == SIMULATED {
         last_failure_id(&operation.resource)
@@ -352,13 +350,13 @@ fn last_failure_id(resource: &str) -> String {
     format!("{resource}_last_failure_0")
 }
 
-/// The id of the entry of an operation while it is under way. It is separate from that of the last
-/// operation, which tells the state of the resource until the new one has ended.
+/// The id of an in-flight operation's entry. It is separate from the last operation's entry, which determines
+/// the resource state until the new one has ended.
 fn pending_id(operation: &Operation) -> String {
     let Operation { resource, action, interval_ms, .. } = operation;
     match action.as_str() {
         "monitor" => operation_id(operation),
-        // It was ordered under this name.
+        // The operation was requested under this name.
         "reload" => format!("{resource}_reload-agent_{interval_ms}"),
         _ => format!("{resource}_{action}_{interval_ms}"),
     }
@@ -368,9 +366,9 @@ fn is_kept(operation: &Operation) -> bool {
     !matches!(operation.action.as_str(), "notify" | "meta-data" | "validate-all")
 }
 
-/// The start or promotion that the instances of a clone have yet to be told of once the operation has
-/// begun, or have been told of with it. The plan may be given up between the two, and the next one makes
-/// up for that.
+/// For a start or promotion that needs post-notifications, returns its name and true; for such a
+/// notification, the name and false. If the plan is aborted between the two, the next plan sends the
+/// notification.
 fn untold(operation: &Operation) -> Option<(&str, bool)> {
     let meta = |name: &str| {
         let found = operation.params.iter().find(|(known, _)| known == name);
@@ -406,8 +404,8 @@ fn pending(node: &str, operation: &Operation, at_s: u64) -> OperationRecord {
     }
 }
 
-/// The action as the history and the fail counts name it. As in Pacemaker, a reload counts as a start
-/// with the new parameters, or as a probe if its agent gave no answer.
+/// The action name used in the history and the fail counts. As in Pacemaker, a reload counts as a start with
+/// the new parameters, or as a probe if its agent returned no result.
 pub(crate) fn recorded_action(report: &WireReport) -> &str {
     match (report.operation.is_reload(), report.outcome.status) {
         (true, Status::Done) => "start",

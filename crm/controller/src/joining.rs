@@ -1,32 +1,32 @@
-//! How long members may take to join.
+//! Join timeouts.
 //!
-//! Without the greeting and the history of every member nothing is planned: a member that is left
-//! out could still be carrying out earlier orders. So a member that takes too long is named in the
-//! log, and finally told to leave the cluster. From then on it is a lost node like any other.
+//! Planning waits for the join message and the history of every member, because an omitted member could still
+//! be executing earlier requests. A slow member is first named in the log and finally evicted. From then on
+//! it is an ordinary lost node.
 
 use std::time::Duration;
 
 use membership_base::Instant;
 
-/// When a member that has not joined is reported for the first time. Each further report takes as
-/// long as all before.
+/// Delay before a member that has not joined is first logged. Later reports follow each time the elapsed time
+/// doubles.
 const FIRST_REPORT: Duration = Duration::from_secs(5);
 
-/// The wait for members that have not joined since the view began.
+/// Timer for the members that have not joined since the view began.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Joining {
     began: Instant,
     report_at: Instant,
 }
 
-/// What to do about members that have not joined.
+/// The action that is due for members that have not joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Overdue {
-    /// Since when they are awaited.
+    /// Start of the wait.
     pub(crate) began: Instant,
-    /// How long that is.
+    /// Time waited so far.
     pub(crate) waited: Duration,
-    /// They have to leave.
+    /// Whether the members must be evicted.
     pub(crate) expelled: bool,
 }
 
@@ -40,7 +40,7 @@ impl Joining {
         self.report_at
     }
 
-    /// Returns something when it is time to act. Members may take as long as `limit`.
+    /// Returns the action that is due, if any. `limit` is the join timeout.
     pub(crate) fn overdue(&mut self, now: Instant, limit: Duration) -> Option<Overdue> {
         if now < self.report_at {
             return None;

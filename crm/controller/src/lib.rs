@@ -1,22 +1,21 @@
-//! The controller: who is the DC, who has joined, what remains to be done in the current
-//! transition, and what the executor of each node has done.
+//! The controller: DC election, joining, transition execution, and each node's operation history.
 //!
-//! Every node runs one. After each membership change all members send [`Message::Hello`]. Once all
-//! of these have been delivered in the ring's total order, everybody knows the same DC, so an
-//! election needs no rounds of its own. The DC records the members in the CIB, has a transition
-//! computed, and sends its actions to the executors of the members.
+//! Every node runs one. After each membership change all members send [`Message::Hello`], the join message.
+//! Once all of these have been delivered in the ring's total order, all members compute the same DC, so the
+//! election needs no rounds of its own. The DC records the members in the CIB, requests a transition, and
+//! sends its actions to the members' executors.
 //!
-//! What every member does is in `machine`. The DC is a machine of its own (`dc`), which the member
-//! that was elected runs; `role` says when that is.
+//! `machine` implements the duties of every member. The DC is a separate machine (`dc`) that runs on the
+//! elected member; `role` tracks that role.
 //!
 //! Invariants:
-//! - the DC requests a plan only when its own earlier writes are part of the CIB, the previous
-//!   transition starts nothing any more, and all members of the view have published their history;
-//! - an action is carried out only after all of its inputs have completed as expected, and after
-//!   every operation of the same resource that an earlier transition has left under way;
-//! - an operation that changes a resource is in the CIB's history as pending before it begins;
-//! - a node counts as fenced only when the fencer says so;
-//! - a result that was not asked for, or not as asked for, always leads to a new plan.
+//! - the DC requests a plan only when its own earlier writes are in the CIB, the previous transition starts
+//!   no more actions, and all members of the view have published their history;
+//! - an action is executed only after all of its inputs have completed as expected, and after every in-flight
+//!   operation of an earlier transition on the same resource;
+//! - an operation that changes a resource is recorded as pending in the CIB before it begins;
+//! - a node counts as fenced only when the fencer confirms it;
+//! - an unrequested or unexpected result always triggers a new plan.
 
 #![forbid(unsafe_code)]
 
@@ -58,7 +57,7 @@ pub use load::Load;
 pub use machine::Controller;
 pub use underway::Underway;
 
-/// What a controller needs to know when it starts.
+/// A controller's startup parameters.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// This node.
@@ -67,42 +66,40 @@ pub struct Setup {
     pub nodes: BTreeMap<NodeId, String>,
     /// `cluster_name` of `corosync.conf`, possibly empty.
     pub cluster_name: String,
-    /// Differs from that of any earlier daemon on this node.
+    /// Unique among the daemons started on this node.
     pub incarnation: Incarnation,
     /// Wall-clock milliseconds since the epoch at the origin of the machine's clock.
     pub wall_ms: u64,
     /// Resources that an earlier daemon on this host may have left running, with their agents.
     pub left_running: BTreeMap<String, Agent>,
-    /// How long a missing node may take to return before it is fenced, if its fence device does not
-    /// say that it is off.
+    /// Grace period for a missing node before it is fenced, unless its fence device reports it as off.
     pub patience: Duration,
-    /// Whether the node joins in standby; `None` to join in the state that it had
-    /// (`PCMK_node_start_state`).
+    /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
-    /// The time within which this host's watchdog restarts it after it was cut off from the other
-    /// nodes, unless nothing runs here. `None` if no watchdog is armed.
+    /// The time within which the watchdog resets this host after it is isolated while running resources.
+    /// `None` if no watchdog is armed.
     pub watchdog: Option<Duration>,
 }
 
-/// What has become of an incarnation of a member.
+/// The state of one incarnation of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is the present one.
+    /// This is the current incarnation.
     Alive,
-    /// The node has not greeted yet.
+    /// The node has not sent its join message yet.
     Unknown,
-    /// The daemon was restarted, and what it had started may still run.
+    /// The daemon was restarted, and its resources may still be running.
     Succeeded,
-    /// It has ended, with everything that it had started.
+    /// The incarnation has ended, and so have all its resources.
     Over,
 }
 
 /// The watchdog of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatchdogOf {
-    /// It restarts its host within this time after the node was cut off.
+    /// The watchdog resets the host within this time after the node is isolated.
     Armed(Duration),
-    /// It has none, or does not use it.
+    /// The node has no watchdog, or does not use it.
     None,
     /// The node has not been a member since this daemon started.
     Unknown,
@@ -117,46 +114,46 @@ pub struct Options {
     pub recheck_ms: u64,
     /// `fencing-timeout`.
     pub fencing_timeout_ms: u64,
-    /// `shutdown-escalation`: how long a node that leaves waits for its resources to stop.
+    /// `shutdown-escalation`: timeout for a node's resources to stop during its shutdown.
     pub shutdown_escalation_ms: u64,
     /// `cluster-delay`: added to an operation's timeout before its node is considered unresponsive.
     pub cluster_delay_ms: u64,
-    /// `fence-limit`: how many fences the failures of one resource, or on one node, may cause; 0 for no
-    /// limit.
+    /// `fence-limit`: how many times the failures of one resource, or on one node, may cause fencing; 0 for
+    /// no limit.
     pub fence_limit: u64,
     /// `fence-limit-interval`: the period in which `fence-limit` applies.
     pub fence_limit_interval_ms: u64,
-    /// `load-threshold`: the load of a node, in percent, from which on it gets fewer operations at
-    /// a time; 0 for none.
+    /// `load-threshold`: the node load, in percent, at which its operations are throttled; 0 disables
+    /// throttling.
     pub load_threshold: u32,
-    /// `node-action-limit`: how many operations may run on a node at a time; 0 for twice the number
-    /// of its processors.
+    /// `node-action-limit`: maximum number of concurrent operations per node; 0 for twice the number of
+    /// processors.
     pub node_actions: u32,
-    /// `fencing-max-attempts`: after how many failures in a row fencing a node is no longer retried
-    /// until something changes.
+    /// `fencing-max-attempts`: number of consecutive failures after which fencing a node is not retried until
+    /// something changes.
     pub fencing_attempts: u32,
-    /// `fencing-reaction`: whether a node that learns of its own fence restarts its host (`panic`)
-    /// or stops its resources (`stop`).
+    /// `fencing-reaction`: whether a node that learns that it was fenced reboots (`panic`) or stops its
+    /// resources (`stop`).
     pub panics: bool,
-    /// How long a member may take to greet: the shortest of `join-integration-timeout`,
-    /// `election-timeout`, and `node-pending-timeout` if that is set.
+    /// Timeout for a member's join message: the shortest of `join-integration-timeout`, `election-timeout`,
+    /// and `node-pending-timeout` if that is set.
     pub greeting_ms: u64,
-    /// `join-finalization-timeout`: how long a member may take to publish its history.
+    /// `join-finalization-timeout`: timeout for a member to publish its history.
     pub publishing_ms: u64,
     /// `node-pending-timeout` is set: members that do not join are fenced.
     pub fences_pending: bool,
     /// `transition-delay`: how long to wait for further events before a plan is made.
     pub transition_delay_ms: u64,
-    /// `no-quorum-policy` is `stop`, `demote` or `fence`: a partition without quorum stops or
-    /// demotes what it runs.
+    /// `no-quorum-policy` is `stop`, `demote` or `fence`: a partition without quorum stops or demotes its
+    /// resources.
     pub stops_without_quorum: bool,
-    /// `no-quorum-policy` is `fence`: a node that loses quorum restarts its host.
+    /// `no-quorum-policy` is `fence`: a node that loses quorum reboots.
     pub ends_without_quorum: bool,
     /// `shutdown-lock`: resources wait for a node that was shut down to return.
     pub shutdown_lock: bool,
-    /// `have-watchdog`, as the DC has written it before.
+    /// `have-watchdog`, as last written by the DC.
     pub have_watchdog: bool,
-    /// `fencing-enabled`: nothing of a lost node is started elsewhere before its fence is confirmed.
+    /// `fencing-enabled`: a lost node's resources are not recovered until its fencing is confirmed.
     pub fences: bool,
 }
 
@@ -192,53 +189,47 @@ impl Default for Options {
 pub enum Message {
     /// Sent by every member in every view.
     Hello(Box<Hello>),
-    /// The DC orders an operation.
+    /// The DC requests an operation.
     Execute {
-        /// The node that carries it out.
+        /// The member that executes the operation.
         to: NodeId,
         /// The operation; its tag is the transition key.
         operation: Operation,
-        /// The remote node that it is for, if the member only has it carried out there.
+        /// The target remote node, if `to` is only its connection host.
         remote: Option<String>,
         /// Whether the resource is an instance of an anonymous clone.
         instance: bool,
     },
     /// The DC cancels a recurring operation.
     Cancel {
-        /// The node.
         to: NodeId,
-        /// The remote node that it is for, if it is not for `to` itself.
+        /// The target remote node, if not `to` itself.
         remote: Option<String>,
-        /// The resource.
         resource: String,
-        /// The action.
         action: String,
-        /// Its interval in milliseconds.
         interval_ms: u64,
         /// The transition key.
         tag: String,
     },
     /// An operation has ended.
     Result {
-        /// The result.
         report: Box<WireReport>,
     },
-    /// A node has cancelled a recurring operation, or forgotten a resource, as ordered.
+    /// A node has completed a requested cancellation or history deletion.
     Acknowledged {
         /// The transition key.
         tag: String,
     },
-    /// A node refuses an order: it did not come from a DC that the node knows, or is for a remote node
-    /// that it is not connected to.
+    /// A node rejects a request that did not come from its DC, or is for a remote node that it is not
+    /// connected to.
     Refused {
         /// The transition key.
         tag: String,
     },
-    /// A node is to forget the history of a resource, or of all.
+    /// Asks a node to delete the history of one or all resources.
     Forget {
-        /// The node.
         to: NodeId,
-        /// The remote node whose history it is, if it is not that of `to`.
+        /// The target remote node, if not `to` itself.
         remote: Option<String>,
         /// The resource; `None` for all.
         resource: Option<String>,
@@ -247,94 +238,78 @@ pub enum Message {
     },
     /// The DC no longer waits for the nodes of a starting cluster.
     Started,
-    /// The DC allows a node to leave that asked for it.
+    /// The DC grants a node's shutdown request.
     LeaveGranted {
-        /// The node.
         to: NodeId,
     },
-    /// The DC is about to have a node fenced because a resource failed there.
+    /// The DC is about to fence a node because a resource failed there.
     MemberFence(MemberFence),
-    /// The DC has a node keep a resource as it is, although its failure calls for fencing the node.
+    /// The DC blocks a resource on a node, although its failure calls for fencing the node.
     Hold {
-        /// The node.
         to: NodeId,
         /// The remote node that the resource is on, if it is not on `to` itself.
         remote: Option<String>,
-        /// The resource.
         resource: String,
-        /// The reason.
         reason: String,
     },
     /// A member asks for a new plan.
     Replan {
-        /// The reason.
         reason: String,
     },
     /// The sender has written the complete history of its executor to the CIB since this view
     /// began.
     HistoryPublished {
-        /// The view.
         view: u64,
     },
-    /// A member takes too long to join, and has to leave.
+    /// Evicts a member that has missed the join timeout.
     Expel {
-        /// The member.
         node: NodeId,
-        /// The view that it should have joined.
+        /// The view that the member should have joined.
         view: u64,
-        /// Since when it has been a member, in seconds since the epoch.
+        /// Time at which the node became a member, in seconds since the epoch.
         since_s: u64,
-        /// The reason.
         reason: String,
-        /// It has greeted, but its history is missing.
+        /// The member has sent its join message, but not its history.
         greeted: bool,
     },
     /// The load of the sender has changed.
     Load(Load),
-    /// A node is to forget the last failure of a resource: it has expired.
+    /// Asks a node to delete a resource's expired last failure.
     ForgetFailure {
-        /// The node.
         to: NodeId,
-        /// The remote node, if it did not fail on `to` itself.
+        /// The remote node, if the failure was not on `to` itself.
         remote: Option<String>,
-        /// The resource.
         resource: String,
     },
-    /// The stories of the latest absences, from the DC, or from the former one to the new one.
+    /// Timelines of recent outages: from the DC, or from the former DC to the new one.
     Absences(Vec<Absence>),
-    /// An operator has a node treat a resource as failed.
+    /// An operator injects a resource failure on a node.
     FailResource {
-        /// The node.
         to: NodeId,
         /// The remote node that the resource is on, if it is not on `to` itself.
         remote: Option<String>,
-        /// The resource.
         resource: String,
-        /// Who did that.
+        /// Identifies the requester.
         reason: String,
     },
-    /// Nodes that were asked to leave and cannot, according to the DC's latest plan, each with the
-    /// reason.
+    /// Nodes whose shutdown is blocked according to the DC's latest plan, each with the reason.
     Detained(BTreeMap<NodeId, String>),
-    /// The sender has lost its connection to a remote node. How the operations end that it has under
-    /// way there will never be known.
+    /// The sender has lost its connection to a remote node. The results of its in-flight operations there
+    /// will never be known.
     RemoteLost {
-        /// The remote node.
         node: String,
     },
-    /// A guest node has ended with the resource that it runs in.
+    /// A guest node has stopped along with the resource that it runs in.
     GuestFenced {
-        /// The guest node.
         node: String,
     },
 }
 
 impl Message {
-    /// When the message may be delivered. A migration affects a node other than the one that
-    /// carries it out, so it starts only once all members know about it. Otherwise, members that
-    /// lose contact with both would fence the source, and not check what has arrived on the target. In
-    /// the same way, what is started on a remote node goes on if the member is fenced that had it
-    /// started.
+    /// The delivery guarantee. A migration affects a node other than the one that executes it, so it starts
+    /// only once all members have the message. Otherwise, members that lose contact with both nodes would
+    /// fence the source without probing the target. Likewise, a resource started on a remote node keeps
+    /// running if its connection host is fenced.
     pub fn guarantee(&self) -> Guarantee {
         match self {
             Message::Execute { operation, .. }
@@ -351,130 +326,123 @@ impl Message {
     }
 }
 
-/// What a member reports about itself in a new view.
+/// The join message: a member's state at the start of a view.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The view that it is meant for; in others it is ignored.
+    /// The view that the message belongs to; it is ignored in any other.
     pub view: u64,
     /// Whether the member has been the DC until now.
     pub is_dc: bool,
-    /// Whether its previous partition was quorate.
+    /// Whether the member's previous partition was quorate.
     pub was_quorate: bool,
-    /// Whether it has been in a cluster that no longer waited for its nodes.
+    /// Whether the member has been in a cluster that no longer waited for its nodes.
     pub started: bool,
     /// Distinguishes this daemon from earlier ones on the same node.
     pub incarnation: Incarnation,
-    /// Operations that its executor has not finished.
+    /// The member's in-flight operations.
     pub busy: Vec<Underway>,
-    /// Resources that may still arrive on it by migration.
+    /// The member's outstanding inbound migrations.
     pub inbound: BTreeMap<String, InboundMigration>,
-    /// When the latest operation in its history began by its own clock, in seconds since the epoch.
+    /// Start time of the latest operation in the member's history, by its own clock, in seconds since the
+    /// epoch.
     pub latest_s: u64,
-    /// Fences because of failures that it remembers, each with its age in seconds.
+    /// The member's records of fencing caused by resource failures, each with its age in seconds.
     pub member_fences: Vec<(MemberFence, u64)>,
-    /// Nodes that have left its partition and may return, each with the milliseconds since then.
+    /// Nodes that have left the member's partition and may return, each with the milliseconds since then.
     pub missing: Vec<(NodeId, u64)>,
-    /// Its load, if that is known.
+    /// The member's load, if known.
     pub load: Option<Load>,
     /// [`Setup::watchdog`].
     pub watchdog: Option<Duration>,
-    /// Whether an earlier daemon on its host had left something running when it started.
+    /// Whether an earlier daemon on the host had left resources running when this one started.
     pub inherited: bool,
-    /// The remote nodes that it is connected to.
+    /// The remote nodes that the member is connected to.
     pub connected: Vec<String>,
-    /// What resources on remote nodes were started with. One of the members that came together tells
-    /// it.
+    /// Start parameters of resources on remote nodes. Sent by one member of each transitional set.
     pub started_remotely: BTreeMap<String, BTreeMap<String, StartedWith>>,
 }
 
-/// A fence of a member, or of a remote node that is connected, because a resource failed there.
+/// Fencing of a member or a connected remote node, caused by a resource failure there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberFence {
     /// The node's name.
     pub target: String,
-    /// The incarnation of the node; a remote node has none, and 0 stands for the present.
+    /// The node's incarnation. A remote node has none, and 0 stands for the current one.
     pub incarnation: Incarnation,
     /// The resource that failed.
     pub resource: String,
 }
 
-/// A migration whose target has not taken over yet. It is carried out by the source, which may
-/// continue while nobody hears from it; and until the target has done its part, only the history of
-/// the source tells where the resource is.
+/// A migration that the target has not completed yet. The source executes it, and may continue while
+/// partitioned. Until the target has done its part, only the source's history records where the resource is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboundMigration {
-    /// The source.
     pub from: NodeId,
     /// The last known incarnation of the source.
     pub incarnation: Option<Incarnation>,
     /// The transition key.
     pub tag: String,
-    /// The source was in another view since the migration was ordered.
+    /// The source has been in another view since the migration was requested.
     pub lost: bool,
-    /// The source has reported that it has ended.
+    /// The source has reported the end of its part.
     pub ended: bool,
 }
 
-/// [`Report`] in the form in which it is sent.
+/// The wire form of [`Report`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireReport {
     /// The name of the node that the operation was for.
     pub node: String,
-    /// The operation.
     pub operation: Operation,
-    /// The number of the call on that node.
+    /// The call id on that node.
     pub call: u32,
-    /// The result.
     pub outcome: Outcome,
-    /// When it began, in seconds since the epoch.
+    /// Start time in seconds since the epoch.
     pub started_s: u64,
-    /// How long it ran, in milliseconds.
+    /// Execution time.
     pub ran_ms: u64,
-    /// How long it was queued, in milliseconds.
+    /// Time spent in the queue.
     pub queued_ms: u64,
 }
 
 /// The result of a fencing operation, as the controller needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
-    /// The tickets of this controller that it answers.
+    /// This controller's tickets that the operation answers.
     pub tickets: Vec<u64>,
-    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
-    /// `None` if a device confirmed it, otherwise the reason of the failure.
+    /// `None` on success, otherwise the failure reason.
     pub error: Option<String>,
-    /// Who requested it.
+    /// The requesting client.
     pub client: String,
-    /// The incarnation of the node that it was requested for; `None` if that was unknown.
+    /// The incarnation that was to be fenced; `None` if unknown.
     pub incarnation: Option<Incarnation>,
-    /// The node rejoined from another view while it was under way.
+    /// The node rejoined from another view while the operation was in flight.
     pub outdated: bool,
 }
 
-/// What has changed in the CIB, as far as plans depend on it.
+/// The kinds of CIB change that affect plans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CibChange {
-    /// Something in `<configuration>`.
+    /// `<configuration>` has changed.
     pub configuration: bool,
-    /// A transient attribute.
+    /// A transient attribute has changed.
     pub attributes: bool,
     /// A ticket was granted, revoked or put on standby.
     pub tickets: bool,
-    /// An entry of the operation history was removed by something outside the cluster.
+    /// A client has removed an entry of the operation history.
     pub history_removed: bool,
-    /// Something outside the cluster has removed or changed other parts of the CIB that the cluster
-    /// maintains itself: the nodes and their states.
+    /// A client has removed or changed the nodes or their states, which the cluster maintains itself.
     pub kept_changed: bool,
 }
 
 /// A node that has been a member before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Its id.
     pub node: NodeId,
-    /// It is expected to be down: it left in an orderly way, or its fence was confirmed.
+    /// The node is expected to be down: it left gracefully, or its fencing was confirmed.
     pub down: bool,
 }
 
@@ -486,9 +454,9 @@ pub enum Input {
     Clock(u64),
     /// A new membership.
     View(View),
-    /// A member that only votes has left. The view without it follows.
+    /// A vote-only member has left. The view without it follows.
     VoterLost,
-    /// Nodes were added or removed, or the patience has changed.
+    /// Nodes were added or removed, or the grace period has changed.
     Configured {
         /// The new value of [`Setup::nodes`].
         nodes: BTreeMap<NodeId, String>,
@@ -497,9 +465,7 @@ pub enum Input {
     },
     /// A message, in the total order.
     Delivered {
-        /// The sender.
         sender: NodeId,
-        /// The message.
         message: Message,
     },
     /// All members of the view hold the same CIB.
@@ -509,93 +475,80 @@ pub enum Input {
     },
     /// The CIB has changed.
     CibChanged(CibChange),
-    /// The options that are now in force.
+    /// The effective options have changed.
     Options(Options),
     /// The plan that [`Effect::Schedule`] requested.
     Planned {
-        /// Its number.
         plan: u32,
-        /// The plan, or why there is none.
         result: Result<Transition, String>,
-        /// The file for its input, if that is kept; see [`Effect::KeepInput`].
+        /// The scheduler input file, if inputs are saved; see [`Effect::KeepInput`].
         input: Option<String>,
     },
     /// The local executor has finished an operation.
     Report(Report),
     /// The local executor has cancelled a recurring operation.
     Cancelled {
-        /// The operation as it was ordered, if it was known.
+        /// The operation as originally requested, if it was known.
         operation: Option<Operation>,
         /// The tag of the cancellation.
         tag: String,
     },
     /// The executor for a remote node has finished an operation.
     RemoteReport {
-        /// The remote node.
         node: String,
-        /// The result.
         report: Report,
     },
     /// The executor for a remote node has cancelled a recurring operation.
     RemoteCancelled {
-        /// The remote node.
         node: String,
-        /// The operation as it was ordered, if it was known.
+        /// The operation as originally requested, if it was known.
         operation: Option<Operation>,
         /// The tag of the cancellation.
         tag: String,
     },
-    /// A remote node that was just connected asks to begin in a certain state (`PCMK_node_start_state`); sent
-    /// before the end of the connection's start.
+    /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
+    /// connection's start completes.
     RemoteStartState {
-        /// The remote node.
         node: String,
-        /// Whether that is standby.
         standby: bool,
     },
     /// The connection to a remote node broke.
     RemoteLost {
-        /// The remote node.
         node: String,
-        /// What happened.
         reason: String,
-        /// Whether it is in maintenance: then it is not fenced for that.
+        /// Whether the node is in maintenance, in which case it is not fenced for this.
         maintenance: bool,
-        /// Whether another cluster has connected to it.
+        /// Whether another cluster has connected to the node.
         claimed: bool,
     },
-    /// What the CIB has about a remote node whose connection has just moved here; sent before the
-    /// report of that.
+    /// The CIB's history of a remote node whose connection has just moved here; sent before the migration's
+    /// report.
     RemoteHistory {
-        /// The remote node.
         node: String,
-        /// Its history, by resource.
+        /// The history, by resource.
         resources: BTreeMap<String, ResourceRecord>,
     },
-    /// A tool has edited or deleted history entries; sent before the [`Input::CibChanged`] of that.
+    /// A tool has edited or deleted history entries; sent before the corresponding [`Input::CibChanged`].
     HistoryEdited {
-        /// The remote node that they are of; `None` for this node.
+        /// The remote node that the entries belong to; `None` for this node.
         remote: Option<String>,
         /// The history that the CIB has now, by resource.
         resources: BTreeMap<String, ResourceRecord>,
     },
     /// The output of `meta-data` of an agent.
     Metadata {
-        /// The agent.
         agent: Agent,
-        /// The document.
         text: String,
     },
-    /// The fence device of a missing node says that it is off; see [`Effect::CheckPower`].
+    /// The fence device of a missing node reports it as off; see [`Effect::CheckPower`].
     PoweredOff {
-        /// The node.
         target: String,
     },
     /// A fencing operation has ended.
     Fenced(Fenced),
     /// The load of this host.
     Load(Load),
-    /// This node is to leave the cluster in an orderly way.
+    /// Leave the cluster gracefully.
     Shutdown,
 }
 
@@ -606,63 +559,52 @@ pub enum Level {
     Error,
     /// An operator may have to act.
     Warning,
-    /// What happened, and why.
+    /// Significant events and their reasons.
     Notice,
     /// Details.
     Info,
 }
 
-/// What a controller wants to be done.
+/// Effects for the driver to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Broadcast this message.
     Broadcast(Message),
-    /// Record these facts in the CIB: all of them or none.
+    /// Apply these updates to the CIB atomically.
     Cib(Vec<cib_model::write::Update>),
     /// Change node attributes.
     Attributes(Vec<Update>),
     /// Remove all attributes of a node whose names start with the prefix.
     ClearAttributes {
-        /// The node.
         node: String,
-        /// Start of the names.
         prefix: String,
     },
     /// A command for the local executor.
     Execute(crm_executor::Input),
     /// A command for the executor of a remote node.
     ExecuteRemotely {
-        /// The remote node.
         node: String,
-        /// The command.
         input: crm_executor::Input,
     },
     /// This node is connected to a remote node, which needs an executor here.
     Connected {
-        /// The remote node.
         node: String,
-        /// What was started there and may still run.
+        /// Resources that were started there and may still be running.
         started: BTreeMap<String, StartedWith>,
-        /// The highest number of a call in its history.
+        /// The highest call id in the node's history.
         calls: u32,
     },
-    /// This node is no longer connected to a remote node. Operations in progress there are not
-    /// reported any more.
+    /// This node is no longer connected to a remote node. In-flight operations there will not be reported.
     Disconnected {
-        /// The remote node.
         node: String,
     },
-    /// A member has connected to a remote node: a fence of it that is under way says nothing about what
-    /// runs there now.
+    /// A member has connected to a remote node, so in-flight fencing does not cover what runs there now.
     RemoteReturned {
-        /// The remote node.
         node: String,
     },
-    /// A remote node has come up or is gone. This does not include a connection that moves.
+    /// A remote node has come up or gone down. Not sent when a connection moves.
     RemoteNode {
-        /// The remote node.
         node: String,
-        /// Whether it is up.
         up: bool,
     },
     /// Compute a plan from the CIB once all earlier writes of this node have been applied.
@@ -670,62 +612,53 @@ pub enum Effect {
         /// The number of the plan, which is returned with it and becomes the id of the transition.
         plan: u32,
     },
-    /// Keep the input of the latest plan in the file that was named with it: the plan is being
-    /// carried out.
+    /// Save the scheduler input of the latest plan, which is now being executed, to the file named with it.
     KeepInput,
     /// Fence a node; the result refers to the ticket.
     Fence {
-        /// This controller's number of the request.
+        /// This controller's request id.
         ticket: u64,
-        /// The node.
         target: String,
-        /// The action.
         action: String,
         /// The incarnation to fence, if it is known.
         incarnation: Option<Incarnation>,
         /// The default timeout of a single agent run, in milliseconds.
         timeout_ms: u64,
-        /// How long to wait first, in addition to what the devices are configured to wait.
+        /// Initial delay, in addition to the devices' configured delays.
         delay_ms: u64,
-        /// The target may have quorum as well and want this node fenced; it goes first.
+        /// The target may also have quorum and be fencing this node; let it go first.
         yields: bool,
     },
-    /// Ask the fence devices of a missing node whether it is off: then it cannot return, and is
-    /// fenced at once.
+    /// Query the power state of a missing node. If it is off, it cannot return, and is fenced immediately.
     CheckPower {
-        /// The node.
         target: String,
-        /// When the answer no longer matters, in milliseconds.
+        /// Time after which the result is no longer needed.
         timeout_ms: u64,
     },
-    /// A requested fence is no longer needed: stop it if it has not done anything yet. It is
-    /// answered in any case.
+    /// Withdraw a fencing request, cancelling it if it has not begun. It is answered either way.
     WithdrawFence {
-        /// The ticket of the request.
         ticket: u64,
     },
     /// Whether this node is the DC from now on.
     Dc(bool),
     /// Leave the ring and exit: everything that ran on this node has been stopped.
     Leave,
-    /// The same, although that took too long: something may still run.
+    /// Leave after the shutdown has timed out; resources may still be running.
     LeaveAnyway,
-    /// Leave the ring immediately and stop what was started here: the others believe that this node
-    /// is down.
+    /// Leave the ring immediately and stop all local resources, because the peers consider this node down.
     Fail(String),
-    /// The same, but restart the host if possible.
+    /// Like `Fail`, but reboot the host if possible.
     Panic(String),
     /// Broadcast an event for the history.
     Note(Note),
-    /// Add this to the history of the local node.
+    /// Add this outage to the local node's history.
     Absence(Absence),
-    /// A line for the log.
     Log(Level, String),
-    /// The same, with what it is about.
+    /// Log a message tagged with its subject.
     LogAbout(Level, String, Subject),
 }
 
-/// What a line of the log is about, so that it can be found by that.
+/// The subject of a log message, as searchable fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
     /// The name of a node.
@@ -746,7 +679,7 @@ impl Subject {
         }
     }
 
-    /// A fence of a node.
+    /// A fencing operation on a node.
     pub(crate) fn fence(node: &str, action: &str) -> Subject {
         let (node, operation) = (Some(node.to_owned()), Some(action.to_owned()));
         Subject { node, resource: None, operation }
@@ -756,7 +689,7 @@ impl Subject {
 /// The state of a controller, for status displays (`crmadmin --status`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// Waiting for the greetings of the members.
+    /// Waiting for the members' join messages.
     Joining,
     /// A member that is not the DC.
     Member,
@@ -764,14 +697,14 @@ pub enum Phase {
     DcWaiting,
     /// The DC, while a plan is computed.
     DcPlanning,
-    /// The DC, while a transition is carried out.
+    /// The DC, while a transition is executed.
     DcTransition,
     /// The DC, with nothing to do.
     DcIdle,
 }
 
 impl Phase {
-    /// Pacemaker's name for it, as `crmadmin --status` prints it.
+    /// Pacemaker's name for the state, as `crmadmin --status` prints it.
     pub fn name(self) -> &'static str {
         match self {
             Phase::Joining => "S_PENDING",

@@ -1,32 +1,32 @@
-//! How many operations run on a node at a time, depending on its load.
+//! Load-based limits on concurrent operations per node.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Options;
 
-/// What a node reports about its processors, and how much it wants to do at a time.
+/// A node's load report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
-    /// Their number.
+    /// Number of processors.
     pub cores: u32,
-    /// The number of processes that run or wait for a processor, in percent of the processors.
+    /// Number of runnable processes, in percent of the number of processors.
     pub percent: u32,
-    /// Its own value of `node-action-limit`, which takes precedence (`PCMK_node_action_limit`).
+    /// The node's own `node-action-limit`, which takes precedence (`PCMK_node_action_limit`).
     pub limit: Option<u32>,
 }
 
 impl Load {
-    /// Whether the node should be spared.
+    /// Whether the node should be throttled.
     pub(crate) fn is_high(self, options: &Options) -> bool {
         options.load_threshold > 0 && self.percent >= options.load_threshold
     }
 }
 
-/// How many remote nodes a member connects to at a time, unless a limit is configured: it mostly waits
-/// for them, and one that does not answer must not hold up others.
+/// Default limit on a member's concurrent connection attempts to remote nodes. It is high because they mostly
+/// wait, and an unresponsive node must not delay others.
 const CONNECTIONS: u32 = 32;
 
-/// The number of connections to remote nodes that a node may make at a time, apart from other operations.
+/// The limit on a node's concurrent connection attempts, which are counted separately from other operations.
 pub(crate) fn connections(load: Option<Load>, options: &Options) -> Option<usize> {
     usize::try_from(configured(load, options).unwrap_or(CONNECTIONS)).ok()
 }
@@ -36,8 +36,7 @@ fn configured(load: Option<Load>, options: &Options) -> Option<u32> {
     Some(own.unwrap_or(options.node_actions)).filter(|limit| *limit > 0)
 }
 
-/// The number of operations that may run on a node at a time; `None` for no limit, if the node has
-/// not reported its load.
+/// The limit on a node's concurrent operations; `None` for no limit, if the node has not reported its load.
 pub(crate) fn limit(load: Option<Load>, options: &Options) -> Option<usize> {
     let limit = configured(load, options).or(load.map(|load| load.cores.saturating_mul(2)))?;
     let high = load.is_some_and(|load| load.is_high(options));

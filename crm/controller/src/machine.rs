@@ -1,4 +1,4 @@
-//! What every member does: greet, learn who the DC is, follow it, keep the history, leave.
+//! The duties of every member: join, elect the DC, execute its requests, maintain the history, and leave.
 
 mod records;
 mod remote;
@@ -28,26 +28,25 @@ use crate::{
     Setup, Subject, Underway, WatchdogOf, WireReport,
 };
 
-/// The minimum time before a node gives up the quorum that it has lost: it has to learn first which
-/// nodes were shut down.
+/// Minimum delay before a node acts on a loss of quorum: it must first learn which nodes were shut down.
 const QUORUM_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// Timeout in milliseconds of probes for resources that may no longer be configured: the default
 /// timeout of operations.
 const PROBE_TIMEOUT_MS: u64 = 20_000;
 
-/// The controller of one node; see the crate's page.
+/// The controller of one node; see the crate documentation.
 pub struct Controller {
     cluster: Cluster,
     role: Role,
     history: History,
     /// The histories of the remote nodes that this node is connected to.
     histories: BTreeMap<String, History>,
-    /// What the CIB has about a remote node whose connection has just moved here.
+    /// The CIB's history of a remote node whose connection has just moved here.
     recorded: Option<(String, BTreeMap<String, ResourceRecord>)>,
     brake: Brake,
     migrations: Migrations,
-    /// When the latest operation of each node began, by the clock of that node.
+    /// Start time of each node's latest operation, by that node's clock.
     latest_s: BTreeMap<NodeId, u64>,
     /// The metadata of the agents on this node.
     agents: BTreeMap<Agent, AgentTraits>,
@@ -56,9 +55,9 @@ pub struct Controller {
     /// The number of plans that this node requested in earlier terms as DC.
     plans: u32,
     leaving: Option<Instant>,
-    /// The wait for members that have not joined in this view.
+    /// Timer for the members that have not joined in this view.
     joining: Option<Joining>,
-    /// When this node gives up the quorum that it has lost.
+    /// The time at which this node acts on its loss of quorum.
     quorum_lost: Option<Instant>,
     effects: VecDeque<Effect>,
 }
@@ -94,7 +93,7 @@ impl Controller {
             Input::VoterLost => self.cluster.lose_voter(now),
             Input::Configured { nodes, patience } => {
                 self.cluster.configure(nodes, patience);
-                // A DC that is elected later does so anyway.
+                // A DC that is elected later records the nodes anyway.
                 if !self.cluster.removed.is_empty() && !self.role.is_joining() {
                     self.tell_dc(now, dc::Input::RecordNodes);
                 }
@@ -103,7 +102,7 @@ impl Controller {
             Input::Synced { seen } => {
                 self.cluster.synced = Some(seen);
                 if self.role.is_joining() {
-                    // Nobody could greet before the CIBs had been compared.
+                    // The join timeout starts now, because members cannot join before the CIB is in sync.
                     self.joining = Some(Joining::new(now));
                 }
                 self.greet(now);
@@ -143,7 +142,7 @@ impl Controller {
         self.advance_dc(now);
     }
 
-    /// Handles the passing of time.
+    /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.hurry_members(now);
         self.end_without_quorum(now);
@@ -158,7 +157,6 @@ impl Controller {
         self.advance_dc(now);
     }
 
-    /// The next effect to carry out.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -201,39 +199,38 @@ impl Controller {
         }
     }
 
-    /// Missing nodes that may still return, and after how many milliseconds plans are made without
-    /// them.
+    /// Missing nodes within their grace period, each with the remaining milliseconds.
     pub fn awaited(&self, now: Instant) -> Vec<(String, u64)> {
         let Some((nodes, until)) = self.cluster.awaited(now) else { return Vec::new() };
         let left_ms = u64::try_from(until.since(now).as_millis()).unwrap_or(u64::MAX);
         nodes.into_iter().map(|node| (self.cluster.name(node).to_owned(), left_ms)).collect()
     }
 
-    /// Nodes whose fence was confirmed, and since when a member can have seen them again, in
-    /// milliseconds since the epoch.
+    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
+    /// again, in milliseconds since the epoch.
     pub fn fenced_nodes(&self) -> Vec<(String, Option<u64>)> {
         let all = self.cluster.confirmed();
         all.map(|(node, since_ms)| (self.cluster.name(node).to_owned(), since_ms)).collect()
     }
 
-    /// The stories of the latest absences, the latest last.
+    /// The recent node outages, oldest first.
     pub fn absences(&self) -> &[Absence] {
         &self.cluster.absences
     }
 
-    /// The names of members that were asked to leave and cannot, each with the reason.
+    /// The names of members whose shutdown is blocked, each with the reason.
     pub fn detained_nodes(&self) -> Vec<(String, String)> {
         let named =
             |(node, why): (&NodeId, &String)| (self.cluster.name(*node).to_owned(), why.clone());
         self.cluster.detained.iter().map(named).collect()
     }
 
-    /// What the cluster waits for before it starts or recovers anything, in words.
+    /// Describes the condition that blocks all starts and recovery.
     pub fn waits_for(&self) -> Option<String> {
         self.cluster.waits_for(self.role.is_joining())
     }
 
-    /// The remote nodes that are connected, each with the member that speaks for it.
+    /// The connected remote nodes, each with its connection host.
     pub fn remote_nodes(&self) -> impl Iterator<Item = (&String, NodeId)> {
         self.cluster.remotes.connected()
     }
@@ -243,12 +240,12 @@ impl Controller {
         self.cluster.node_id(name).and_then(|id| self.cluster.incarnation(id))
     }
 
-    /// Whether this node leaves, and those that are gone have left in good order before it.
+    /// Whether this node is shutting down, and all absent nodes have left gracefully before it.
     pub fn leaves_last(&self) -> bool {
         self.leaving.is_some() && self.cluster.lost().next().is_none()
     }
 
-    /// What has become of this incarnation of a member.
+    /// The state of this incarnation of a member.
     pub fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> Fate {
         self.cluster.fate(node, incarnation)
     }
@@ -270,7 +267,7 @@ impl Controller {
         self.effects.push_back(Effect::Log(level, text.into()));
     }
 
-    /// Passes an input to the DC if this node is it, or was until this view began.
+    /// Passes an input to the DC machine if this node is the DC, or was until this view began.
     fn tell_dc(&mut self, now: Instant, input: dc::Input) {
         if let Some(dc) = self.role.dc_mut() {
             dc.handle(now, &self.cluster, input);
@@ -285,8 +282,8 @@ impl Controller {
         }
     }
 
-    /// The others have to know only whether this node should be spared. The first value is part of
-    /// the greeting.
+    /// Records the local load. Peers only need to know whether this node should be throttled; the first value
+    /// is part of the join message.
     fn note_load(&mut self, load: Load) {
         let (local, options) = (self.local(), &self.cluster.options);
         let told = self.cluster.loads.get(&local).copied();
@@ -331,7 +328,7 @@ impl Controller {
         self.tell_dc(now, dc::Input::Lost(lost));
     }
 
-    /// Reports members that take too long to join, and finally has them leave.
+    /// Logs members that are slow to join, and finally evicts them.
     fn hurry_members(&mut self, now: Instant) {
         let Some(joining) = &mut self.joining else { return };
         let Options { greeting_ms, publishing_ms, .. } = self.cluster.options;
@@ -354,7 +351,7 @@ impl Controller {
         let names: Vec<&str> = late.iter().map(|id| cluster.name(*id)).collect();
         let (names, seconds) = (names.join(", "), overdue.waited.as_secs());
         let since_s = cluster.wall_s(overdue.began);
-        // One speaks for all that have joined: the DC, if there is one.
+        // Only one of the joined members reports: the DC, if there is one.
         let speaks = elected || cluster.hellos.keys().next() == Some(&self.local());
         let text = format!(
             "nothing is planned or recovered: {names} has not {what} in {seconds} s, and has to \
@@ -372,9 +369,9 @@ impl Controller {
         }
     }
 
-    /// A member that takes too long to join has to leave.
+    /// Handles the eviction of a member that has missed the join timeout.
     fn expel(&mut self, node: NodeId, since_s: u64, reason: &str, greeted: bool) {
-        // What was missing may have been sent before the message arrived.
+        // The member may have joined before the eviction was delivered.
         let late = match greeted {
             true => !self.cluster.published.contains(&node),
             false => !self.cluster.hellos.contains_key(&node),
@@ -393,15 +390,14 @@ impl Controller {
         self.cluster.expel(node, since_s);
     }
 
-    /// With `no-quorum-policy=fence`, a node restarts its host if it has lost quorum and has waited
-    /// for the lost nodes as long as it waits before it stops resources. Nodes that were shut down
-    /// do not count.
+    /// With `no-quorum-policy=fence`, reboots this host once it has lost quorum and the grace period for
+    /// stopping resources has expired. Nodes that were shut down do not count as lost.
     fn end_without_quorum(&mut self, now: Instant) {
         if self.quorum_lost.is_none_or(|at| at > now) {
             return;
         }
         if self.cluster.synced.is_none() {
-            // Only the common CIB says who was shut down.
+            // Only the synced CIB shows which nodes were shut down.
             self.quorum_lost = Some(now + QUORUM_PAUSE_MIN);
             return;
         }
@@ -413,7 +409,7 @@ impl Controller {
         }
     }
 
-    /// The partition may have gained or lost quorum.
+    /// Handles a possible change of quorum.
     fn watch_quorum(&mut self, now: Instant) {
         if self.cluster.view.quorate {
             self.quorum_lost = None;
@@ -423,8 +419,8 @@ impl Controller {
         }
     }
 
-    /// Greets once the CIB of this node is the common one. Whatever this node has written in this
-    /// view precedes its greeting and thus the election, so it cannot undo what the new DC writes.
+    /// Sends the join message once the CIB is in sync. This node's writes in this view precede the join
+    /// message and thus the election, so they cannot undo the new DC's writes.
     fn greet(&mut self, now: Instant) {
         let (cluster, local) = (&self.cluster, self.local());
         let hello = Hello {
@@ -443,7 +439,7 @@ impl Controller {
             inherited: !cluster.setup.left_running.is_empty(),
             connected: self.histories.keys().cloned().collect(),
             started_remotely: match cluster.view.transitional_members.iter().min() {
-                // The teller may have come last, and know less than the others.
+                // The designated sender may have joined last and know less than the others.
                 Some(teller) if *teller != local && cluster.all_greeted => BTreeMap::new(),
                 _ => cluster.remotes.told(),
             },
@@ -461,9 +457,8 @@ impl Controller {
                     Some(node) => self.cluster.remotes.ordered(node, &operation),
                     None => self.note_migration(to, &operation),
                 }
-                // An order from before a membership change that arrives after it is refused: the
-                // greeting of this node, from which the DC learns what is under way, does not
-                // include it.
+                // Reject a request that was sent before a membership change and delivered after it: it is
+                // missing from this node's join message, from which the DC learns the in-flight operations.
                 if to == local && !from_dc {
                     self.broadcast(Message::Refused { tag: operation.tag });
                 } else if to == local {
@@ -515,7 +510,7 @@ impl Controller {
             }
             Message::Started => self.cluster.started = true,
             Message::LeaveGranted { to } => {
-                // An earlier DC granted it together with a write that may not have been applied.
+                // A grant from an earlier DC came with a write that may not have been applied.
                 if to == local && from_dc {
                     self.leaving = Some(NEVER);
                     self.effects.push_back(Effect::Leave);
@@ -565,8 +560,8 @@ impl Controller {
             Message::HistoryPublished { view } => {
                 if view == self.cluster.view.id {
                     self.cluster.published.insert(sender);
-                    // What was written before this message is in the CIB as well. That of a partition
-                    // without quorum may be discarded.
+                    // Writes before this message are now in the CIB too, but a partition without quorum may
+                    // have its CIB discarded.
                     if sender == local && self.cluster.view.quorate {
                         self.cluster.setup.start_standby = None;
                     }
@@ -575,8 +570,8 @@ impl Controller {
         }
     }
 
-    /// The DC says which nodes cannot leave. An operator looks for the reason in the log of the node
-    /// itself.
+    /// Handles the DC's list of blocked shutdowns. The affected node logs the reason, because operators look
+    /// for it there.
     fn detained(&mut self, nodes: BTreeMap<NodeId, String>) {
         let known = std::mem::replace(&mut self.cluster.detained, nodes);
         let local = self.local();
@@ -605,7 +600,7 @@ impl Controller {
         self.try_elect(now);
     }
 
-    /// The DC has recorded the operation as pending in the CIB before it sent this.
+    /// Executes a requested operation, which the DC has already recorded as pending in the CIB.
     fn execute(
         &mut self,
         now: Instant,
@@ -627,7 +622,7 @@ impl Controller {
             "reload".clone_into(&mut operation.action);
         }
         let connects = operation.action == "start" && operation.agent.is_remote_connection();
-        // Plans do not distinguish capital letters in the names of nodes.
+        // Plans treat node names as case-insensitive.
         let is_taken = |name: &String| name.eq_ignore_ascii_case(&operation.resource);
         let input = if connects && self.cluster.setup.nodes.values().any(is_taken) {
             let reason = format!(
@@ -641,7 +636,7 @@ impl Controller {
         self.effects.push_back(order(remote, input));
     }
 
-    /// A node's executor reports a result.
+    /// Handles a result from a node's executor.
     fn result(&mut self, now: Instant, sender: NodeId, report: Box<WireReport>) {
         let WireReport { node, operation, outcome, .. } = &*report;
         self.note_time(sender, report.started_s);
@@ -678,7 +673,7 @@ impl Controller {
         *latest = at_s.max(*latest);
     }
 
-    /// If a node was told to migrate a resource, the target has to know about it.
+    /// Records a requested migration, so that its target expects the resource.
     fn note_migration(&mut self, from: NodeId, operation: &Operation) {
         let target = migrates_to(operation).and_then(|name| self.cluster.node_id(name));
         let Some(target) = target else { return };
@@ -691,7 +686,7 @@ impl Controller {
     }
 
     fn cib_changed(&mut self, now: Instant, change: CibChange) {
-        // Until the DC is known, all of this is still to be announced.
+        // Until the DC is known, this state has yet to be published anyway.
         if change.kept_changed && !self.role.is_joining() {
             self.cluster.published.clear();
             self.joining = self.role.dc_mut().map(|_| Joining::new(now));
@@ -701,13 +696,13 @@ impl Controller {
         self.tell_dc(now, dc::Input::CibChanged(change));
     }
 
-    /// Starts to work in this view as soon as its DC is certain.
+    /// Completes the election as soon as the DC of this view is certain.
     fn try_elect(&mut self, now: Instant) {
         let elected = self.cluster.elect().filter(|_| self.role.is_joining());
         let Some(elected) = elected else { return };
         self.joining = None;
-        // Probe results for what may have arrived since are invalid: it is probed for again. But
-        // plans have to know what is under way, such as a stop that began without quorum.
+        // Probe results for resources that may have arrived since are invalid, so they are probed again. But
+        // plans must still see in-flight operations, such as a stop that began without quorum.
         for resource in self.migrations.review(self.local(), &self.cluster.hellos) {
             self.history.forget(&resource);
         }
@@ -735,7 +730,7 @@ impl Controller {
         self.tell_dc(now, dc::Input::Elected { restarted });
     }
 
-    /// A fencing operation has ended, whoever requested it.
+    /// Handles the end of a fencing operation, regardless of its requester.
     fn fenced(&mut self, now: Instant, fenced: Fenced) {
         let own = fenced.target == self.cluster.local_name()
             && fenced.incarnation == Some(self.cluster.setup.incarnation);

@@ -1,8 +1,7 @@
-//! Migrations whose target has not taken over yet.
+//! Migrations that the target has not completed yet.
 //!
-//! The source of a migration carries it out, and may continue while nobody hears from it. So
-//! whatever becomes of the source, the resource may arrive on the target after the target was
-//! probed.
+//! The source executes a migration, and may continue while partitioned. Whatever happens to the source, the
+//! resource may therefore arrive on the target after the target was probed.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::{Hello, InboundMigration, WireReport};
 pub(crate) struct Migrations(BTreeMap<(NodeId, String), InboundMigration>);
 
 impl Migrations {
-    /// A node was told to migrate a resource to `target`.
+    /// Records that a node was asked to migrate a resource to `target`.
     pub(crate) fn begin(
         &mut self,
         (from, incarnation): (NodeId, Option<Incarnation>),
@@ -28,16 +27,16 @@ impl Migrations {
         self.0.insert((target, resource.to_owned()), migration);
     }
 
-    /// Another member has greeted. What it says about itself is more recent, except for migrations
-    /// from nodes that are not `members`: a restarted target does not know about those.
+    /// Merges another member's join message. Its own list is more recent, except for migrations from nodes
+    /// that are not `members`: a restarted target does not know about those.
     pub(crate) fn greeted(&mut self, sender: NodeId, hello: &Hello, members: &[NodeId]) {
         self.0.retain(|(target, _), known| *target != sender || !members.contains(&known.from));
         let inbound = hello.inbound.clone().into_iter();
         self.0.extend(inbound.map(|(resource, migration)| ((sender, resource), migration)));
     }
 
-    /// A node has reported a result: its part of a migration, or an operation with which the target
-    /// takes over.
+    /// Handles a node's result: the source's part of a migration, or an operation with which the target takes
+    /// over.
     pub(crate) fn reported(&mut self, sender: NodeId, report: &WireReport) {
         let operation = &report.operation;
         let own = self.0.values_mut().filter(|migration| migration.tag == operation.tag);
@@ -54,18 +53,17 @@ impl Migrations {
         }
     }
 
-    /// These nodes have joined from another view, perhaps without having been missed here. There they
-    /// may have stopped what they had migrated away, which replaces their record of the migration.
+    /// Handles nodes that have joined from another view, possibly without having left this one. In that view
+    /// they may have stopped a migrated resource, which replaces their record of the migration.
     pub(crate) fn joined(&mut self, newcomers: &[NodeId]) {
         for migration in self.0.values_mut() {
             migration.lost |= newcomers.contains(&migration.from);
         }
     }
 
-    /// All members have greeted. Returns the resources that may have arrived on `local` unnoticed,
-    /// so that earlier probe results there are invalid: those whose source is lost, was restarted,
-    /// or completed the migration in a view without this node. The same applies when the source
-    /// returns after having gone on alone.
+    /// Called once all members have joined. Returns the resources that may have arrived on `local` unnoticed,
+    /// which invalidates earlier probe results: those whose source is lost, has restarted, completed the
+    /// migration in a view without this node, or has returned from another partition.
     pub(crate) fn review(
         &mut self,
         local: NodeId,
@@ -89,8 +87,8 @@ impl Migrations {
         doubtful
     }
 
-    /// Nothing arrives any more from a node whose fence is confirmed. Returns what may have arrived
-    /// before, and where: earlier probe results there are invalid.
+    /// Ends the migrations from a node whose fencing is confirmed. Returns the targets and resources that may
+    /// have arrived before that, whose earlier probe results are invalid.
     pub(crate) fn end(&mut self, from: NodeId) -> Vec<(NodeId, String)> {
         let ended = self.0.extract_if(.., |_, migration| migration.from == from);
         ended.map(|(key, _)| key).collect()

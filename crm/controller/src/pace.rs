@@ -1,63 +1,62 @@
-//! When the DC makes a plan, and whether the result is still valid.
+//! Debounces planning, and decides whether a finished plan is still valid.
 //!
-//! Events in the cluster trigger a plan immediately. Changes of the configuration that follow each
-//! other closely share a plan, and so do those of node attributes, which wait less. A plan that has been
-//! overtaken by events is discarded, but not indefinitely: otherwise a steady stream of changes would
-//! keep any plan from being carried out.
+//! Cluster events trigger a plan immediately. Configuration changes in quick succession share a plan, and so
+//! do node attribute changes, with a shorter delay. A plan that is outdated when it completes is discarded,
+//! but not indefinitely: a steady stream of changes would otherwise starve execution.
 
 use std::time::Duration;
 
 use membership_base::Instant;
 use membership_base::mutant::{Mutant, mutant};
 
-/// After a plan, how long changes of the configuration wait for further ones.
+/// Debounce delay for configuration changes after a plan.
 const CONFIGURATION_WAIT: Duration = Duration::from_millis(25);
 
-/// The limit if plans take long.
+/// Upper bound of that delay if planning is slow.
 const CONFIGURATION_WAIT_MAX: Duration = Duration::from_millis(250);
 
-/// The same for changes of node attributes: they may tell where a resource can be promoted, and
-/// users wait for that.
+/// Upper bound for node attribute changes. It is lower because they may determine where a resource can be
+/// promoted, which users wait for.
 const ATTRIBUTES_WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// How long changes of the configuration alone may keep plans from being carried out.
+/// Maximum time for which configuration changes alone may starve plan execution.
 const STARVING: Duration = Duration::from_secs(1);
 
-/// What triggers a plan, the least urgent first.
+/// The trigger of a plan, least urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     /// The configuration was changed.
     Configuration,
     /// A node attribute was changed, by an agent for instance.
     Attribute,
-    /// Something has happened in the cluster. Carrying out a plan made without it may be wrong.
+    /// A cluster event. Executing a plan that predates it may be unsafe.
     Event,
 }
 
 #[derive(Debug)]
 pub(crate) struct Pace {
-    /// A plan is wanted: the first reason, and the most urgent cause.
+    /// The requested plan's first reason and most urgent cause.
     wanted: Option<(String, Cause)>,
-    /// Since when a plan is being made.
+    /// Start time of the plan in progress.
     planning: Option<Instant>,
     /// The cause of the last plan.
     cause: Cause,
-    /// How long the last plan took.
+    /// The last planning time.
     took: Duration,
     /// An event has made the plan outdated.
     outdated: bool,
     /// A change of the configuration has made the plan outdated.
     changed: bool,
-    /// Since when changes of the configuration have outdated every plan.
+    /// Start of the period in which configuration changes have outdated every plan.
     starving: Option<Instant>,
-    /// How long changes of the configuration and of node attributes wait for further ones.
+    /// End of the debounce delay for configuration changes, and for node attribute changes.
     configuration_until: Instant,
     attributes_until: Instant,
-    /// How long everything waits for further events.
+    /// Delay applied to all triggers.
     delay: Duration,
-    /// Since when the wanted plan does.
+    /// Start of that delay for the requested plan.
     delayed_since: Option<Instant>,
-    /// A plan is waiting for that.
+    /// The deadline that a delayed plan is waiting for.
     timer: Option<Instant>,
 }
 
@@ -92,12 +91,12 @@ impl Pace {
         self.wanted.is_some()
     }
 
-    /// Whether the last plan was requested because something had happened in the cluster.
+    /// Whether the last plan was triggered by a cluster event.
     pub(crate) fn is_for_event(&self) -> bool {
         self.cause == Cause::Event
     }
 
-    /// How long the last plan took.
+    /// The last planning time.
     pub(crate) fn took(&self) -> Duration {
         self.took
     }
@@ -106,23 +105,23 @@ impl Pace {
         self.planning.is_some()
     }
 
-    /// When a wanted plan can be made, unless something other than time prevents it.
+    /// The time at which a requested plan is due, unless something else blocks it.
     pub(crate) fn timer(&self) -> Option<Instant> {
         self.timer
     }
 
-    /// A plan is made only so long after the first event that it is for, the one that is wanted now
-    /// included.
+    /// Sets the delay between the first triggering event and its plan. Also applies to a plan that is already
+    /// requested.
     pub(crate) fn set_delay(&mut self, delay: Duration) {
         self.delay = delay;
     }
 
-    /// Something other than time prevents a plan.
+    /// Called when something other than a delay blocks planning.
     pub(crate) fn hold(&mut self) {
         self.timer = None;
     }
 
-    /// Nothing else prevents a plan: returns the reason if one is to be made now.
+    /// Called when nothing else blocks planning. Returns the reason if a plan is due now.
     pub(crate) fn begin(&mut self, now: Instant) -> Option<String> {
         self.timer = None;
         if self.planning.is_some() {
@@ -148,10 +147,10 @@ impl Pace {
         Some(reason)
     }
 
-    /// The plan is ready: returns whether to carry it out.
+    /// Called when the plan is ready. Returns whether to execute it.
     pub(crate) fn end(&mut self, now: Instant) -> bool {
         let Some(since) = self.planning.take() else { return false };
-        // As a rule, a tenth of the time is spent on plans for changes, and at most half of it.
+        // Normally spend a tenth of the time on plans for changes, and never more than half.
         let took = now - since;
         self.took = took;
         self.configuration_until =
@@ -160,7 +159,7 @@ impl Pace {
         let starves = |since| now - since >= STARVING;
         let counts = !self.outdated && (!self.changed || self.starving.is_some_and(starves));
         if !counts {
-            // The next one is for the same cause as well.
+            // The next plan inherits this plan's cause.
             self.wanted.iter_mut().for_each(|(_, cause)| *cause = self.cause.max(*cause));
             self.starving.get_or_insert(now);
         } else if !self.changed {
@@ -251,7 +250,7 @@ mod tests {
         assert!(pace.begin(ms(600)).is_some());
     }
 
-    /// Makes plans of 10 ms with a change during each, until one is carried out; returns when.
+    /// Runs 10 ms plans with a change during each, until one is executed; returns that time.
     fn under_changes(pace: &mut Pace, from: u64, cause: Cause) -> Option<u64> {
         let mut now = from;
         while now < from + 5000 {

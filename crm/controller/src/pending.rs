@@ -1,10 +1,8 @@
-//! Operations that nodes have been told to carry out and have not answered, whichever transition
-//! requested them.
+//! In-flight operations, from any transition.
 //!
-//! A transition that is given up leaves its operations under way, and the next one is made
-//! immediately. If it contains an action that matches such an operation, that action takes over the
-//! result (it *adopts* the operation). All other actions for the same resource wait until the
-//! operation has ended.
+//! An aborted transition leaves its operations in flight, and the next one is planned immediately. If it
+//! contains an action that matches such an operation, that action takes over the result (it *adopts* the
+//! operation). All other actions on the same resource wait until the operation has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,32 +14,32 @@ use membership_base::{Instant, NodeId};
 use crate::Underway;
 use crate::history::Tag;
 
-/// An operation that takes longer than this waits for something most of the time. It no longer
-/// counts as work for its node, so that slow starts do not hold up the recovery of other resources.
+/// An operation that runs longer than this is mostly waiting. It no longer counts towards its node's limit,
+/// so that slow starts do not delay the recovery of other resources.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// An operation under way, as the DC keeps it.
+/// The DC's record of an in-flight operation.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingOperation {
-    /// The node that carries it out.
+    /// The executing node.
     pub(crate) to: NodeId,
     pub(crate) what: Underway,
-    /// When it is considered lost.
+    /// The time at which the operation is considered lost.
     pub(crate) deadline: Instant,
     /// The action of the current transition that waits for its result.
     pub(crate) action: Option<u32>,
-    /// It was requested by an earlier transition or another DC.
+    /// Requested by an earlier transition or another DC.
     carried: bool,
-    /// Since when the DC knows of it.
+    /// The time at which the DC learned of the operation.
     since: Instant,
 }
 
-/// All operations under way, by transition key.
+/// All in-flight operations, by transition key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingOperations(BTreeMap<String, PendingOperation>);
 
 impl PendingOperations {
-    /// The current transition has requested an operation.
+    /// Records an operation requested by the current transition.
     pub(crate) fn begin(
         &mut self,
         now: Instant,
@@ -55,7 +53,7 @@ impl PendingOperations {
         self.0.insert(tag, operation);
     }
 
-    /// A member reports an operation that it is carrying out; a known operation stays as it is.
+    /// Records an in-flight operation reported by a member, unless it is already known.
     pub(crate) fn learn(&mut self, now: Instant, to: NodeId, what: Underway, deadline: Instant) {
         let tag = what.tag.clone();
         let operation =
@@ -67,24 +65,23 @@ impl PendingOperations {
         self.0.contains_key(tag)
     }
 
-    /// The operation has ended.
+    /// Removes a finished operation.
     pub(crate) fn end(&mut self, tag: &str) -> Option<PendingOperation> {
         self.0.remove(tag)
     }
 
-    /// Operations on lost nodes will never be answered.
+    /// Removes and returns the operations on lost nodes, which will never be answered.
     pub(crate) fn lost(&mut self, nodes: &[NodeId]) -> Vec<PendingOperation> {
         self.0.extract_if(.., |_, operation| nodes.contains(&operation.to)).map(|f| f.1).collect()
     }
 
-    /// Nobody will answer for what is under way on this remote node. Returns whether there was anything.
+    /// Drops the in-flight operations on this remote node. Returns whether there were any.
     pub(crate) fn unanswered(&mut self, remote: &str) -> bool {
         self.0.extract_if(.., |_, operation| operation.what.node == remote).count() > 0
     }
 
-    /// In a new view, each member has reported what it is carrying out. All other operations that
-    /// it was told about have ended without anybody hearing of it, or will never start. Returns
-    /// those.
+    /// In a new view, each member has reported its in-flight operations. Returns all others: their results
+    /// were lost, or they will never start.
     pub(crate) fn forgotten<'a>(
         &mut self,
         busy: impl Fn(NodeId) -> Option<&'a [Underway]>,
@@ -95,12 +92,12 @@ impl PendingOperations {
         self.0.extract_if(.., |tag, operation| unknown(tag, operation)).map(|f| f.1).collect()
     }
 
-    /// Removes and returns operations that should have been answered by now.
+    /// Removes and returns the operations that have timed out.
     pub(crate) fn late(&mut self, now: Instant) -> Vec<PendingOperation> {
         self.0.extract_if(.., |_, operation| operation.deadline <= now).map(|f| f.1).collect()
     }
 
-    /// The transition is over; the operations that it has started go on without it.
+    /// Detaches from the finished transition; its operations continue.
     pub(crate) fn release(&mut self) {
         for operation in self.0.values_mut() {
             operation.action = None;
@@ -108,8 +105,8 @@ impl PendingOperations {
         }
     }
 
-    /// Finds the actions of a new transition that are already under way. An action that follows
-    /// another one for the same resource does not qualify: it has to be carried out again.
+    /// Finds the actions of a new transition that are already in flight. An action that follows another one
+    /// on the same resource does not qualify, and must be executed again.
     pub(crate) fn adopt(&mut self, transition: &Transition) -> Vec<u32> {
         if self.0.is_empty() {
             return Vec::new();
@@ -132,15 +129,14 @@ impl PendingOperations {
         adopted
     }
 
-    /// Operations whose first run is delayed end without the transition that requested them.
-    /// Returns the actions that count as done.
+    /// Detaches operations with a start delay from their transition. Returns the actions that count as done.
     pub(crate) fn release_delayed(&mut self) -> Vec<u32> {
         let delayed = self.0.values_mut().filter(|operation| operation.what.is_delayed());
         delayed.filter_map(|operation| operation.action.take()).collect()
     }
 
-    /// For each node, by name, the number of operations that use its processors, and when the next of
-    /// them no longer counts; those that connect it to remote nodes apart (`true`).
+    /// Per node name, the number of operations that count towards its limit, and the time at which the next
+    /// one stops counting. Remote connection attempts are counted separately (`true`).
     pub(crate) fn busy(&self, now: Instant) -> BTreeMap<(&str, bool), (usize, Instant)> {
         let mut busy = BTreeMap::new();
         for operation in self.0.values().filter(|operation| !operation.what.is_delayed()) {
@@ -154,14 +150,14 @@ impl PendingOperations {
         busy
     }
 
-    /// Both nodes of each live migration under way.
+    /// Both nodes of each in-flight live migration.
     pub(crate) fn migrating(&self) -> impl Iterator<Item = &str> {
         self.0.values().filter_map(|operation| operation.what.migrates_between()).flatten()
     }
 
-    /// Whether an earlier operation is under way that the action has to wait for.
+    /// Whether the action must wait for an earlier in-flight operation.
     pub(crate) fn holds(&self, action: &Action) -> bool {
-        // A resource that arrives on a node after that has left would run there unnoticed.
+        // A resource that arrives on a node after its shutdown would run there unnoticed.
         if &*action.operation == "do_shutdown" {
             let leaving = action.on_node.as_deref();
             return self
@@ -176,7 +172,7 @@ impl PendingOperations {
         !mutant(Mutant::NoLanes) && self.0.values().any(waits_for)
     }
 
-    /// The number of operations under way that the current transition does not count itself.
+    /// The number of in-flight operations that the current transition does not count itself.
     pub(crate) fn apart(&self) -> usize {
         self.0.values().filter(|f| f.action.is_none() && !f.what.is_delayed()).count()
     }
@@ -229,13 +225,12 @@ impl<'a> Index<'a> {
     }
 }
 
-/// Whether the action changes the resource, or what is known about it.
+/// Whether the action changes the resource or its recorded state.
 fn changes(action: &Action) -> bool {
     !matches!(&*action.operation, "monitor" | "notify" | "cancel" | "clear_failcount")
 }
 
-/// Whether the action matches an operation that is already under way, including the expected
-/// result.
+/// Whether the action matches an in-flight operation, including the expected result.
 fn is_same(what: &Underway, action: &Action) -> bool {
     // Notifications differ in their content, which changes with the plan.
     let kind = match &*action.operation {
@@ -253,8 +248,8 @@ fn is_same(what: &Underway, action: &Action) -> bool {
             .is_some_and(|new| new.interval_ms == what.interval_ms && new.digest == what.digest)
 }
 
-/// Whether the connection to a remote node would change while something is done there, or the other
-/// way round. The plan orders some of this, but not what depends on who is connected.
+/// Whether one of the two changes the connection to a remote node while the other runs on that node. The plan
+/// orders some of these cases, but not those that depend on the connection host.
 fn crosses(what: &Underway, action: &Action) -> bool {
     let changes = |name: &str| matches!(name, "start" | "stop" | "migrate_to" | "migrate_from");
     let connection = action.resource.as_ref().filter(|r| {
@@ -267,8 +262,8 @@ fn crosses(what: &Underway, action: &Action) -> bool {
     (connects && !what.is_delayed()) || connected
 }
 
-/// Whether an action concerns the same resource as an operation under way. Instances of an
-/// anonymous clone are independent, except that the number of promoted ones is limited.
+/// Whether an action concerns the same resource as an in-flight operation. Instances of an anonymous clone
+/// are independent, except that the number of promoted ones is limited.
 fn concerns(what: &Underway, action: &Action) -> bool {
     let Some(resource) = action.resource.as_ref().filter(|r| *r.id == *what.resource) else {
         return false;

@@ -1,12 +1,12 @@
 //! Post-notifications that outlive an aborted transition.
 //!
-//! Agents rely on a `post` notification after every start, stop, promotion and demotion, even a
-//! failed one. Pacemaker sends them before it plans again. Here the next plan does not wait, so the
-//! notifications are kept until the operations that they follow have ended. Only actions on the
-//! notified resources wait for them, and those that the aborted transition ordered after them.
+//! Agents rely on a `post` notification after every start, stop, promotion and demotion, even a failed one.
+//! Pacemaker sends them before it plans again. Here the next plan does not wait, so the notifications are
+//! kept until the operations that they follow have ended. Only actions on the notified resources, and those
+//! that the aborted transition ordered after the notifications, wait for them.
 //!
-//! They are dropped if a result may never arrive. The next plan then makes up for those of starts and
-//! promotions, from the `untold-*` marks in the history.
+//! They are dropped if a result may never arrive. The next plan then sends those for starts and promotions,
+//! based on the `untold-*` marks in the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(crate) struct PostNotifications {
     owed: Vec<Owed>,
     /// Unanswered notifications, by transition key.
     sent: BTreeMap<String, Owed>,
-    /// A later plan may contain these again.
+    /// Notifications already sent, which a later plan may contain again.
     told: BTreeSet<Key>,
 }
 
@@ -90,7 +90,7 @@ impl PostNotifications {
         self.sent.insert(sent.tag.clone(), sent);
     }
 
-    /// An operation has ended.
+    /// Handles the result of an operation.
     pub(crate) fn ended(&mut self, report: &WireReport, good: bool) {
         let operation = &report.operation;
         self.sent.remove(&operation.tag);
@@ -106,7 +106,7 @@ impl PostNotifications {
         self.owed.extract_if(.., |owed| owed.after.is_empty()).collect()
     }
 
-    /// A notification from [`PostNotifications::take_ready`] has been sent.
+    /// Records that a notification from [`PostNotifications::take_ready`] has been sent.
     pub(crate) fn sent(&mut self, owed: Owed) {
         if let Some(key) = key(&owed.action) {
             self.keep_in_flight(owed);
@@ -114,7 +114,7 @@ impl PostNotifications {
         }
     }
 
-    /// The current transition has ordered an action, which may need notifications of its own.
+    /// Records an action started by the current transition, which may need notifications of its own.
     pub(crate) fn ordered(&mut self, action: &Action) {
         if action.attribute("CRM_meta_notify") == Some("true") {
             self.told.retain(|(_, _, about)| **about != *action.operation);
@@ -135,7 +135,7 @@ impl PostNotifications {
         })
     }
 
-    /// A transition has completed, so no later one repeats what was sent before it.
+    /// Called when a transition completes; later ones no longer repeat earlier notifications.
     pub(crate) fn completed(&mut self) {
         self.told.clear();
     }

@@ -1,15 +1,14 @@
-//! What every member knows about the remote nodes.
+//! The remote node state that every member tracks.
 //!
-//! A remote node runs an executor and nothing else. The member on which its connection resource runs,
-//! its router, speaks for it: it has operations carried out there, and keeps the node's history in the
-//! CIB. The connection may move, and the router may be lost while the remote node and what runs there
-//! go on. So the others have to know what the router knows:
-//! - what may be running there: an operation that activates a resource is ordered with a message that
-//!   is delivered only once all members have it, after it was recorded as pending in the CIB;
-//! - with which parameters it was started, which its stop needs: everybody follows the orders and the
-//!   results.
+//! A remote node runs only an executor. The member that runs its connection resource (the connection host, or
+//! router) executes operations there and maintains the node's history in the CIB. The connection may move,
+//! and the connection host may be lost while the remote node's resources keep running. All members therefore
+//! replicate:
+//! - the resources that may be running there: an activating operation is recorded as pending in the CIB, and
+//!   then requested with a message that is delivered only once all members have it;
+//! - their start parameters, which a stop needs: all members track the requests and results.
 //!
-//! What is known is too much rather than too little: a new connection looks for all of it.
+//! This state is an over-approximation: a new connection probes all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,20 +23,20 @@ use crate::{Hello, WireReport};
 pub(crate) struct Remotes {
     routers: BTreeMap<String, NodeId>,
     started: BTreeMap<String, Started>,
-    /// Those that are up, as far as this member has heard. The loss of a router does not change that.
+    /// Remote nodes known to be up. The loss of a connection host does not change this.
     up: BTreeSet<String>,
-    /// What has changed in `up`.
+    /// Unreported changes of `up`.
     news: Vec<(String, bool)>,
 }
 
-/// What the end of an operation means for a connection.
+/// The effect of a finished operation on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Connected {
-    /// It was made, and nobody knows what has happened on the remote node in the meantime.
+    /// Newly established; the remote node's state is unknown.
     New,
-    /// It has moved here from another member.
+    /// Moved here from another member.
     Moved,
-    /// It was ended.
+    /// Closed.
     Ended,
 }
 
@@ -63,7 +62,7 @@ impl Remotes {
         self.routers.get(node).copied()
     }
 
-    /// The remote nodes that are connected, each with its router.
+    /// The connected remote nodes, each with its connection host.
     pub(crate) fn connected(&self) -> impl Iterator<Item = (&String, NodeId)> {
         self.routers.iter().map(|(node, router)| (node, *router))
     }
@@ -73,35 +72,35 @@ impl Remotes {
         self.routers.retain(|_, router| members.contains(router));
     }
 
-    /// What one member of those that came together tells the others.
+    /// The start parameters that one member of each transitional set broadcasts.
     pub(crate) fn told(&self) -> BTreeMap<String, BTreeMap<String, StartedWith>> {
         let known = self.started.iter().filter(|(_, started)| !started.all().is_empty());
         known.map(|(node, started)| (node.clone(), started.all().clone())).collect()
     }
 
-    /// A member has greeted: it knows best what it is connected to.
+    /// Merges a member's join message, which is authoritative for its own connections.
     pub(crate) fn greeted(&mut self, sender: NodeId, hello: &Hello) {
         self.routers.retain(|_, router| *router != sender);
         self.routers.extend(hello.connected.iter().map(|node| (node.clone(), sender)));
-        // It has been there for some time, and others have reported it.
+        // These nodes came up earlier, and other members have already reported that.
         self.up.extend(hello.connected.iter().cloned());
         for (node, started) in &hello.started_remotely {
             self.started.entry(node.clone()).or_default().learn(started.clone());
         }
     }
 
-    /// A router was told to carry this out on a remote node.
+    /// Records that a connection host was asked to run this operation on a remote node.
     pub(crate) fn ordered(&mut self, node: &str, operation: &Operation) {
         self.started.entry(node.to_owned()).or_default().ordered(operation);
     }
 
-    /// An operation on a remote node has ended.
+    /// Records the result of an operation on a remote node.
     pub(crate) fn ended(&mut self, report: &WireReport) {
         let started = self.started.entry(report.node.clone()).or_default();
         let _ = started.ended(&report.operation, &report.outcome);
     }
 
-    /// An operation on the connection to a remote node has ended.
+    /// Records a change of the connection to a remote node.
     pub(crate) fn connection(&mut self, node: &str, member: NodeId, change: Connected) {
         match change {
             Connected::New | Connected::Moved => {
@@ -112,7 +111,7 @@ impl Remotes {
         }
     }
 
-    /// A member is not connected to a remote node any more.
+    /// Records that a member has lost its connection to a remote node.
     pub(crate) fn lost(&mut self, node: &str, member: NodeId) {
         if self.router(node) == Some(member) {
             self.routers.remove(node);
@@ -120,7 +119,7 @@ impl Remotes {
         }
     }
 
-    /// The fence of a remote node was confirmed: nothing runs there.
+    /// Records that a remote node was fenced, so nothing runs there.
     pub(crate) fn fenced(&mut self, node: &str) {
         self.started.remove(node);
         self.note(node, false);
@@ -133,12 +132,12 @@ impl Remotes {
         }
     }
 
-    /// The remote nodes that have come up or are gone since the last call, in order.
+    /// The remote nodes that have come up or gone down since the last call, in order.
     pub(crate) fn take_news(&mut self) -> Vec<(String, bool)> {
         std::mem::take(&mut self.news)
     }
 
-    /// What may run on a remote node.
+    /// The resources that may be running on a remote node.
     pub(crate) fn started_on(&self, node: &str) -> BTreeMap<String, StartedWith> {
         self.started.get(node).map(|started| started.all().clone()).unwrap_or_default()
     }

@@ -1,9 +1,8 @@
-//! Actions that fail repeatedly: each retry waits longer.
+//! Backoff for actions that fail repeatedly.
 //!
-//! A failed action triggers a new plan immediately, and that plan may well want the same action
-//! again, such as a stop whose failure neither blocks the resource nor has the node fenced. Only
-//! that action waits. The rest of the plan is carried out, and plans made in the meantime do not
-//! shorten the wait.
+//! A failed action triggers a new plan immediately, which may contain the same action again, such as a stop
+//! whose failure neither blocks the resource nor fences the node. Only that action is delayed. The rest of
+//! the plan is executed, and plans made in the meantime do not shorten the backoff.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +14,14 @@ use membership_base::Instant;
 use crate::WireReport;
 use crate::history::finding;
 
-/// The pause after the second failure in a row; after the first there is none.
+/// Backoff after the second consecutive failure; there is none after the first.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Failures further apart than this do not count as in a row, and are forgotten.
+/// Failures further apart than this do not count as consecutive.
 const IN_A_ROW: Duration = Duration::from_secs(180);
 
-/// From this many failures in a row on, the status names the action.
+/// Number of consecutive failures from which the status names the action.
 const REPORTED_FROM: u32 = 3;
 
 /// Resource, operation, node.
@@ -43,7 +42,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// An operation has ended. Returns what to log about the next attempt.
+    /// Records a result. Returns a log message about the next attempt.
     pub(crate) fn ended(
         &mut self,
         now: Instant,
@@ -67,7 +66,7 @@ impl Retries {
         let doublings = failures.count.checked_sub(2)?.min(20);
         let pause = (PAUSE_MIN * (1 << doublings)).min(PAUSE_MAX);
         failures.not_before = now + pause;
-        // A probe that finds the same again and again must not be repeated without a pause either.
+        // A probe with a repeatedly unexpected result also needs backoff.
         let what = if finding(report).is_some() { "had an unexpected result" } else { "failed" };
         Some(format!(
             "{} of {} on {node} has {what} {} times in a row: if it is wanted again, it is not \
@@ -91,7 +90,7 @@ impl Retries {
         self.failures(action).is_some_and(|f| f.not_before > now)
     }
 
-    /// How often an action has failed in a row, if that is worth telling an operator.
+    /// The number of consecutive failures of an action, if it is high enough to report.
     pub(crate) fn keeps_failing(&self, action: &Action) -> Option<u32> {
         self.failures(action).map(|f| f.count).filter(|count| *count >= REPORTED_FROM)
     }
@@ -105,7 +104,7 @@ impl Retries {
         self.failed.get(&(resource.id.to_string(), action.operation.to_string(), node.to_string()))
     }
 
-    /// Whether a failed action may not be retried yet.
+    /// Whether any failed action is still in backoff.
     pub(crate) fn waits(&self, now: Instant) -> bool {
         self.failed.values().any(|f| f.not_before > now)
     }
@@ -151,7 +150,7 @@ mod tests {
         }
     }
 
-    /// Fails as soon as a retry is allowed, for this long; returns how often.
+    /// Fails each retry as soon as it is allowed, until `until_ms`; returns the number of attempts.
     fn tries(retries: &mut Retries, until_ms: u64) -> u32 {
         let (mut now, mut count) = (ms(0), 0);
         while now < ms(until_ms) {

@@ -1,4 +1,4 @@
-//! The part that a node plays in the current view.
+//! A node's role in the current view.
 
 use membership_base::NodeId;
 
@@ -8,8 +8,8 @@ use crate::dc::Dc;
 pub(crate) enum Role {
     /// There is no DC in this view yet.
     Joining,
-    /// The same, but this node was the DC until now. It keeps its state, as it is likely to be elected
-    /// again.
+    /// No DC yet, but this node was the DC in the previous view. It keeps its state, as it is likely to be
+    /// re-elected.
     FormerDc(Box<Dc>),
     /// Another member is the DC.
     Member(NodeId),
@@ -17,19 +17,18 @@ pub(crate) enum Role {
     Dc(Box<Dc>),
 }
 
-/// What changes the role.
+/// An event that changes the role.
 pub(crate) enum Event {
     /// A new view begins.
     NewView,
     /// Another member was elected.
     OtherElected(NodeId),
-    /// This node was elected. It begins with this state unless it was the DC until now.
+    /// This node was elected. It starts with this state unless it was already the DC.
     Elected(Box<Dc>),
 }
 
 impl Role {
-    /// Changes the role, in one of the ways listed here. Returns the state of this node as the DC if
-    /// another member takes over.
+    /// Applies an event. Returns this node's DC state if another member takes over.
     pub(crate) fn change(&mut self, event: Event) -> Option<Box<Dc>> {
         let (next, former) = match (std::mem::replace(self, Role::Joining), event) {
             (Role::Joining | Role::Member(_), Event::NewView) => (Role::Joining, None),
@@ -50,7 +49,7 @@ impl Role {
         matches!(self, Role::Joining | Role::FormerDc(_))
     }
 
-    /// The state of the DC if this node is it, or was until this view began.
+    /// The DC state if this node is the DC, or was until this view began.
     pub(crate) fn dc_mut(&mut self) -> Option<&mut Dc> {
         match self {
             Role::Joining | Role::Member(_) => None,

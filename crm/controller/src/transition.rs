@@ -1,5 +1,5 @@
-//! The execution of one transition graph: which actions are ready, what it waits for, when it is
-//! complete. It knows nothing about nodes or messages.
+//! Executes one transition graph: tracks ready actions, dependencies and completion. Independent of nodes and
+//! messages.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,25 +11,25 @@ use crm_history::Outcome;
 
 use crate::post_notify::{self, Awaited};
 
-/// A transition that is being carried out.
+/// A transition that is being executed.
 pub(crate) struct Execution {
-    /// Its synapses are sorted by priority.
+    /// The synapses are sorted by priority.
     pub(crate) transition: Transition,
     /// Synapses that have not fired, by index.
     waiting: BTreeSet<usize>,
     completed: BTreeSet<u32>,
-    /// Actions under way.
+    /// In-flight actions.
     running: BTreeSet<u32>,
     failed: BTreeSet<u32>,
     /// Actions that an earlier transition has begun.
     adopted: BTreeSet<u32>,
     /// Whether the results of some running actions may never arrive.
     pub(crate) lost_track: bool,
-    /// Why a new plan is wanted; once this is set, no further actions are started.
+    /// The abort reason; once this is set, no further actions are started.
     pub(crate) aborted: Option<String>,
-    /// Why a new plan is wanted once the remote nodes are connected: nothing else is started until then.
+    /// The reason to replan once the remote nodes are connected. Only connections are started until then.
     connecting: Option<String>,
-    /// The file with the input of the plan.
+    /// The scheduler input file.
     pub(crate) input: Option<String>,
 }
 
@@ -51,9 +51,9 @@ impl Execution {
         }
     }
 
-    /// Lets stops and demotions go ahead without waiting for those on nodes that are
-    /// `out_of_reach`: this partition is about to be fenced, and no node in it can carry those out.
-    /// Everything else, starts above all, still waits. Returns what is no longer waited for.
+    /// Lets stops and demotions proceed without waiting for those on nodes that are `out_of_reach`: this
+    /// partition is about to be fenced, and cannot execute those. All other actions, especially starts, still
+    /// wait. Returns the dropped dependencies.
     pub(crate) fn abandon(&mut self, out_of_reach: impl Fn(&Action) -> bool) -> Vec<String> {
         let ends = |a: &Action| {
             a.kind == ActionKind::Resource && matches!(&*a.operation, "stop" | "demote" | "notify")
@@ -91,7 +91,7 @@ impl Execution {
         released.into_iter().collect()
     }
 
-    /// The number of its actions that somebody has to carry out.
+    /// The number of actions, excluding pseudo-actions.
     pub(crate) fn planned(&self) -> u32 {
         let actions = self.transition.synapses.iter().map(|s| &s.action);
         count(actions.filter(|action| action.kind != ActionKind::Pseudo).count())
@@ -106,7 +106,7 @@ impl Execution {
         }
     }
 
-    /// How the transition ended, in the format that other programs look for in the log.
+    /// The transition's result, in the log format that other programs match on.
     pub(crate) fn summary(&self) -> String {
         let (done, pending, left) = (self.completed.len(), self.running.len(), self.waiting.len());
         let (skipped, incomplete) = if self.aborted.is_some() { (left, 0) } else { (0, left) };
@@ -130,12 +130,12 @@ impl Execution {
         self.transition.synapses.iter().map(|s| &s.action).find(|a| a.id == id)
     }
 
-    /// Takes the next action that is ready, the first of the highest priority. Pseudo-actions complete
-    /// immediately and are not returned, except for the fence of a guest node. The caller has to call
+    /// Takes the next ready action, the first of the highest priority. Pseudo-actions complete immediately
+    /// and are not returned, except for the fencing of a guest node. The caller must call
     /// [`Execution::started`] or [`Execution::complete`].
     ///
-    /// Actions for which `held` returns true have to wait. `others` is the number of operations
-    /// under way that this transition does not know about: the batch limit applies to all.
+    /// Actions for which `held` returns true wait. `others` is the number of in-flight operations outside
+    /// this transition, which also count towards the batch limit.
     pub(crate) fn next(&mut self, others: usize, held: impl Fn(&Action) -> bool) -> Option<Action> {
         loop {
             if self.aborted.is_some() {
@@ -146,7 +146,7 @@ impl Execution {
                 return None;
             }
             let synapses = &self.transition.synapses;
-            // With hundreds of actions that are ready, it would take long to look at all of them.
+            // Stop at the first match, because hundreds of actions may be ready.
             let ix = self.waiting.iter().copied().find(|ix| {
                 let synapse = &synapses[*ix];
                 synapse.inputs.iter().all(|i| self.completed.contains(i))
@@ -164,9 +164,8 @@ impl Execution {
         }
     }
 
-    /// Whether a node would leave before its probes have ended. Whatever they find there has to be
-    /// stopped first: an operator may have had the cluster forget the node's history in the
-    /// meantime.
+    /// Whether a node would shut down before its probes have ended. Anything that they find must be stopped
+    /// first: an operator may have cleared the node's history in the meantime.
     fn leaves_unprobed(&self, action: &Action) -> bool {
         let probes = |a: &Action| {
             a.kind == ActionKind::Resource
@@ -179,9 +178,9 @@ impl Execution {
             && self.transition.synapses.iter().any(|synapse| probes(&synapse.action))
     }
 
-    /// The names of the nodes on which no live migration may begin, because each takes part in as many as
-    /// it may. `migrating` has both nodes of all that are under way. One that only has to be taken over
-    /// counts as well, so that nothing gets ahead of it.
+    /// The names of the nodes that have reached the migration limit. `migrating` has both nodes of each
+    /// in-flight migration. A migration that only awaits its `migrate_from` counts too, so that no other one
+    /// overtakes it.
     pub(crate) fn migration_limited<'a>(
         &'a self,
         migrating: impl Iterator<Item = &'a str>,
@@ -202,12 +201,12 @@ impl Execution {
         counts.into_keys().map(str::to_owned).collect()
     }
 
-    /// The action has been started.
+    /// Marks the action as started.
     pub(crate) fn started(&mut self, id: u32) {
         self.running.insert(id);
     }
 
-    /// The action turned out to be under way already, whatever it would have had to wait for.
+    /// Marks the action as already in flight, regardless of its dependencies.
     pub(crate) fn adopt(&mut self, id: u32) {
         let synapses = &self.transition.synapses;
         self.waiting.retain(|ix| synapses[*ix].action.id != id);
@@ -215,14 +214,14 @@ impl Execution {
         self.adopted.insert(id);
     }
 
-    /// Whether an action is a pre-notification of operations that have all begun in an earlier
-    /// transition, which has announced them.
+    /// Whether an action is a pre-notification for operations that all began in an earlier transition, which
+    /// has already sent it.
     pub(crate) fn announces_adopted(&self, action: &Action) -> bool {
         let about = action.attribute("CRM_meta_notify_operation");
         if self.adopted.is_empty() || action.attribute("CRM_meta_notify_type") != Some("pre") {
             return false;
         }
-        // All actions of a clone have its lists.
+        // Every action of a clone carries the clone's notification lists.
         let list = format!("CRM_meta_notify_{}_resource", about.unwrap_or_default());
         let announced = action.attribute(&list).unwrap_or_default();
         let adopted = self.adopted.iter().filter_map(|id| self.action(*id));
@@ -231,13 +230,13 @@ impl Execution {
         begun > 0 && begun == announced.split_whitespace().count()
     }
 
-    /// The action has succeeded.
+    /// Marks the action as successful.
     pub(crate) fn complete(&mut self, id: u32) {
         self.completed.insert(id);
         self.running.remove(&id);
     }
 
-    /// The action has failed: nothing that depends on it will start.
+    /// Marks the action as failed, so that none of its dependents start.
     pub(crate) fn fail(&mut self, id: u32, reason: &str) {
         self.abort(reason);
         self.running.remove(&id);
@@ -311,13 +310,13 @@ impl Execution {
         self.aborted.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// A remote node is connected, and a new plan is wanted for that; the first reason is kept. Others are
-    /// connected before, as each of them would need a plan again.
+    /// Restricts the transition to remote connections, and schedules a new plan; the first reason is kept.
+    /// The remaining connections are made first, because each would otherwise need its own plan.
     pub(crate) fn only_connect(&mut self, reason: &str) {
         self.connecting.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// Why a new plan is wanted, once no further remote node can be connected, or `at_once`.
+    /// Returns the reason to replan once no more remote nodes can be connected, or immediately if `at_once`.
     pub(crate) fn connected(&mut self, at_once: bool) -> Option<String> {
         let is_ready = |ix: &usize| {
             let synapse = &self.transition.synapses[*ix];
@@ -330,9 +329,9 @@ impl Execution {
         if waits { None } else { self.connecting.take() }
     }
 
-    /// Whether the transition is over: none of its operations are under way, none are ready, and no new
-    /// plan is about to be wanted for remote nodes; or it was given up. `others` tells whether other
-    /// operations are under way: actions may be waiting for those.
+    /// Whether the transition was aborted, or is finished: no operations are in flight or ready, and no
+    /// replan for remote nodes is pending. `others` is true if other operations are in flight, which ready
+    /// actions may be waiting for.
     pub(crate) fn is_over(&self, others: bool) -> bool {
         let ready = |ix: &usize| {
             self.transition.synapses[*ix].inputs.iter().all(|i| self.completed.contains(i))
@@ -341,8 +340,8 @@ impl Execution {
         self.aborted.is_some() || (self.running.is_empty() && self.connecting.is_none() && !waits())
     }
 
-    /// The actions that never started although the transition was not given up, each with what it
-    /// waits for; limited to what fits in a log line.
+    /// The actions that never started although the transition was not aborted, each with its dependencies;
+    /// truncated to fit a log line.
     pub(crate) fn stuck(&self) -> Vec<String> {
         const SHOWN: usize = 5;
         if self.aborted.is_some() {
@@ -384,7 +383,7 @@ pub(crate) fn begins_migration(action: &Action, node: &str) -> bool {
     &*action.operation == "migrate_to" && migrates_between(action).any(|end| end == node)
 }
 
-/// Whether an action connects a member to a remote node, or looks for a connection before that.
+/// Whether an action connects a member to a remote node, or is the preceding probe of that connection.
 pub(crate) fn connects(action: &Action) -> bool {
     let is_connection = action.resource.as_ref().is_some_and(|resource| {
         (&*resource.class, resource.provider.as_deref(), &*resource.agent)

@@ -1,20 +1,19 @@
-//! What members tell each other about operations that have not ended.
+//! Descriptions of in-flight operations that members exchange.
 
 use cib_model::operation_digest;
 use crm_executor::{Agent, OWN_PARAMS, Operation};
 use crm_graph::Action;
 use serde::{Deserialize, Serialize};
 
-/// The parameter of an operation on a resource that is locked to its node: since when, in seconds
-/// since the epoch.
+/// Operation parameter with the time of the resource's shutdown lock, in seconds since the epoch.
 pub(crate) const SHUTDOWN_LOCK: &str = "CRM_meta_shutdown_lock";
 
-/// An operation that a node was told to carry out and has not answered yet.
+/// An in-flight operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Underway {
     /// The transition key.
     pub tag: String,
-    /// The name of the node that it is for.
+    /// The name of the target node.
     pub node: String,
     /// The resource, as the executor names it.
     pub resource: String,
@@ -25,16 +24,16 @@ pub struct Underway {
     pub action: String,
     /// Milliseconds between runs, 0 for a single run.
     pub interval_ms: u64,
-    /// Its timeout in milliseconds, once it has started.
+    /// Timeout, counted from the start of the run.
     pub timeout_ms: u64,
-    /// What distinguishes it from similar operations: agent, parameters, target of a migration.
+    /// Distinguishes the operation from similar ones: agent, parameters, migration target.
     pub digest: String,
-    /// How long its first run is delayed, in milliseconds.
+    /// Delay before the first run.
     pub start_delay_ms: u64,
 }
 
 impl Underway {
-    /// An operation that an executor was given, for a node.
+    /// Describes an executor operation on `node`.
     pub fn of_operation(operation: &Operation, node: &str, instance: bool) -> Underway {
         let Agent { class, provider, name } = &operation.agent;
         let meta = |name: &str| {
@@ -81,7 +80,7 @@ impl Underway {
         }
     }
 
-    /// What an action of a plan will be once it is under way; `None` if it is not for an executor.
+    /// Describes a plan's action as an in-flight operation; `None` if it is not for an executor.
     pub(crate) fn of_action(action: &Action, tag: String) -> Option<Underway> {
         let resource = action.resource.as_ref()?;
         let node = action.on_node.as_deref().unwrap_or_default();
@@ -103,49 +102,49 @@ impl Underway {
         }
     }
 
-    /// A node is to probe for a resource again. Until it has, nothing is done with the resource
-    /// anywhere.
+    /// A request for a node to probe a resource again. Until it completes, the resource is blocked on all
+    /// nodes.
     pub(crate) fn reprobe(tag: String, node: &str, resource: &str) -> Underway {
         Underway { action: "reprobe".to_owned(), ..Underway::cancel(tag, node, resource, "", 0) }
     }
 
-    /// Whether it is a recurring operation whose first run is delayed: nothing waits for that.
+    /// Whether this is a recurring operation with a start delay, which nothing waits for.
     pub(crate) fn is_delayed(&self) -> bool {
         self.interval_ms > 0 && self.start_delay_ms > 0
     }
 
-    /// Whether it is one of [`Underway::reprobe`].
+    /// Whether this was created by [`Underway::reprobe`].
     pub(crate) fn is_reprobe(&self) -> bool {
         self.action == "reprobe"
     }
 
-    /// The node on which its resource will arrive, if it is a migration.
+    /// The target node, if this is a migration.
     pub(crate) fn arrives_on(&self) -> Option<&str> {
         // See `Underway::of_operation`.
         let (_, target) = self.digest.rsplit_once('>').filter(|_| self.action == "migrate_to")?;
         Some(target)
     }
 
-    /// The nodes between which its resource is migrated live, if it is.
+    /// The source and target, if this is a live migration.
     pub(crate) fn migrates_between(&self) -> Option<[&str; 2]> {
         // See `Underway::of_operation`.
         let (source, target) = self.digest.rsplit(' ').next()?.split_once('>')?;
         matches!(&*self.action, "migrate_to" | "migrate_from").then_some([source, target])
     }
 
-    /// Whether its resource is the connection to a remote node.
+    /// Whether the resource is the connection to a remote node.
     pub(crate) fn is_connection(&self) -> bool {
         // See `Underway::of_operation`.
         self.digest.split(' ').nth(1) == Some("ocf:pacemaker:remote")
     }
 
-    /// Whether it connects a member to a remote node, or looks for a connection before that.
+    /// Whether this connects a member to a remote node, or is the preceding probe of that connection.
     pub(crate) fn connects(&self) -> bool {
         let is_probe = self.action == "monitor" && self.interval_ms == 0;
         (self.action == "start" || is_probe) && self.is_connection()
     }
 
-    /// Whether it concerns the executor's records rather than the resource itself.
+    /// Whether this concerns the executor's records rather than the resource itself.
     pub(crate) fn is_local(&self) -> bool {
         matches!(self.action.as_str(), "cancel" | "delete" | "notify")
     }
@@ -157,7 +156,7 @@ pub(crate) fn migrates_to(operation: &Operation) -> Option<&str> {
     target.filter(|_| operation.action == "migrate_to").map(|(_, name)| name.as_str())
 }
 
-/// An action as the executor takes it.
+/// Converts an action to an executor operation.
 pub(crate) fn operation(action: &Action, tag: String) -> Option<Operation> {
     let resource = action.resource.as_ref()?;
     let number = |name: &str| action.attribute(name).and_then(|v| v.parse::<u64>().ok());

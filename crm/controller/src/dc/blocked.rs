@@ -10,27 +10,28 @@ use crate::Effect;
 use crate::cluster::Cluster;
 use crate::transition::{Execution, words};
 
-/// How many actions a message names.
+/// Maximum number of actions named in a message.
 const NAMED_MAX: usize = 3;
 
 impl Dc {
-    /// A plan is about to be carried out. It is blocked if it repeats an action that keeps failing.
+    /// Called before a plan is executed. Reports it as blocked if it repeats an action that keeps failing.
     pub(super) fn note_retries(&mut self, cluster: &Cluster, execution: &Execution) {
         let mut actions = execution.transition.synapses.iter().map(|synapse| &synapse.action);
         let reason = actions.find_map(|action| {
             let count = self.retries.keeps_failing(action)?;
             Some(format!("{} has failed {count} times in a row, and is retried", words(action)))
         });
-        // What was incomplete is probably still so, and is known when this transition ends.
+        // Keep an earlier "incomplete" reason: it probably still holds, and is updated when this transition
+        // ends.
         if reason.is_some() || self.is_retrying {
             self.is_retrying = reason.is_some();
             self.set_blocked(cluster, reason);
         }
     }
 
-    /// A transition has ended without being aborted.
+    /// Called when a transition ends without being aborted.
     pub(super) fn note_end(&mut self, cluster: &Cluster, execution: &Execution) {
-        // Without quorum most plans are incomplete, and the status says why.
+        // Without quorum most plans are incomplete, and the status already shows that cause.
         self.set_blocked(cluster, incomplete(execution).filter(|_| cluster.view.quorate));
     }
 
@@ -43,7 +44,7 @@ impl Dc {
     }
 }
 
-/// Which operations were never started, and which actions they wait for in the end.
+/// Describes the operations that never started, and the actions that ultimately block them.
 fn incomplete(execution: &Execution) -> Option<String> {
     let outside = execution.transition.outside.iter().map(|o| (&o.action, &o.inputs));
     let waiting = execution.not_started().map(|synapse| (&synapse.action, &synapse.inputs));

@@ -1,4 +1,4 @@
-//! What the DC does when a member has connected to a remote node, or no longer is.
+//! The DC's handling of remote node connects and disconnects.
 
 use membership_base::Instant;
 
@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::remotes::Connected;
 
 impl Dc {
-    /// The connection to a remote node was made or ended.
+    /// Handles a connection to a remote node that was established or closed.
     pub(super) fn connection_changed(
         &mut self,
         now: Instant,
@@ -16,14 +16,14 @@ impl Dc {
         change: Connected,
     ) {
         match change {
-            // What runs there has to be found out before anything else is done with it.
+            // The node must be probed before anything else is done there.
             Connected::New => {
                 self.pending.unanswered(node);
                 self.retries.forget(Some(node), None);
                 self.connecting.expect_probes(node, cluster.remotes.started_on(node).into_keys());
                 self.share_plan(now, &format!("remote node {node} is connected"));
             }
-            // The end of a move: the monitors that the former router has repeated start again.
+            // A migration has completed: restart the previous connection host's recurring monitors.
             Connected::Ended if cluster.remotes.router(node).is_some() => {
                 self.want(&format!("the connection to remote node {node} has moved"));
             }
@@ -31,8 +31,8 @@ impl Dc {
         }
     }
 
-    /// A remote node was just connected, or something was looked for there: this needs a new plan, but
-    /// there may soon be more of it.
+    /// Requests a debounced plan after a remote node was connected or probed, because more such events may
+    /// follow.
     pub(super) fn share_plan(&mut self, now: Instant, reason: &str) {
         match &mut self.execution {
             Some(execution) if execution.aborted.is_none() => {
@@ -43,10 +43,11 @@ impl Dc {
         }
     }
 
-    /// Wants the new plan for the remote nodes that are connected once there is nothing more to wait for.
+    /// Requests the plan for newly connected remote nodes once nothing is outstanding.
     pub(super) fn plan_for_connected(&mut self, now: Instant, cluster: &Cluster) {
         let is_connected = |node: &str| cluster.remotes.router(node).is_some();
-        // What has ended the transition may be less urgent, such as a change of the configuration.
+        // Do not leave the plan to the abort's cause, which may be less urgent, such as a configuration
+        // change.
         let is_aborted = self.execution.as_ref().is_some_and(|e| e.aborted.is_some());
         let at_once = is_aborted || self.connecting.is_late(now);
         let waits = !at_once && self.connecting.is_probing(is_connected);

@@ -1,4 +1,4 @@
-//! What the DC does about fences: requests them, and draws the consequences of their results.
+//! The DC's fencing requests and its handling of their results.
 
 use cib_model::write as cib;
 use cib_model::write::{Presence, RemotePresence};
@@ -13,7 +13,7 @@ use crate::fences::Request;
 use crate::{Effect, Fenced, Level, Message, Options, Subject};
 
 impl Dc {
-    /// Requests the fences that are due, unless the brake holds them back.
+    /// Requests the fencing that is due, subject to the rate limit.
     pub(super) fn request_fences(&mut self, now: Instant, cluster: &Cluster, brake: &mut Brake) {
         for message in self.fences.brake(now, cluster, brake) {
             if let Message::Hold { to, remote, resource, reason } = &message {
@@ -26,14 +26,14 @@ impl Dc {
         self.effects.extend(self.fences.request(now, cluster));
     }
 
-    /// A fencing operation has ended, whoever requested it.
+    /// Handles the end of a fencing operation, regardless of its requester.
     pub(super) fn fenced(&mut self, now: Instant, cluster: &Cluster, fenced: &Fenced) {
         let Fenced { target, action, .. } = fenced;
         let restarted = cluster.may_have_restarted(fenced);
         let request = self.fences.answered((target, action), &fenced.tickets);
         if fenced.error.is_none() && !restarted {
             self.record_fence(now, cluster, (target, action), request.as_ref());
-            // Whatever was under way there has ended with the node.
+            // The node's in-flight operations have ended with it.
             let ended = match cluster.node_id(target) {
                 _ if action == "on" => false,
                 Some(id) => !self.pending.lost(&[id]).is_empty(),
@@ -66,8 +66,8 @@ impl Dc {
         }
     }
 
-    /// The resource that a guest node runs in has been stopped, or its host was fenced: that ends the
-    /// guest as well.
+    /// Treats a guest node as fenced because the resource that it runs in was stopped, or its host was
+    /// fenced.
     pub(super) fn guest_fenced(&mut self, now: Instant, cluster: &Cluster, guest: &str) {
         self.record_fence(now, cluster, (guest, "off"), None);
         self.pending.unanswered(guest);
@@ -107,7 +107,7 @@ impl Dc {
         self.effects.push_back(Effect::Cib(vec![update]));
     }
 
-    /// The intended incarnation has ended, but the node was back before that was known.
+    /// Handles fencing of the intended incarnation that was confirmed only after the node had rejoined.
     fn fenced_too_late(
         &mut self,
         now: Instant,
@@ -136,15 +136,14 @@ impl Dc {
         self.log(Level::Notice, text);
     }
 
-    /// The intended incarnation has ended. The current transition accepts this as the result it
-    /// waits for, whoever requested the fence.
+    /// Handles confirmed fencing of the intended incarnation. The current transition accepts the result,
+    /// regardless of the requester.
     fn fence_confirmed(&mut self, fenced: &Fenced, requested: bool) {
         let Fenced { target, action, .. } = fenced;
         if let Some(fence) = self.fences.confirmed(target, action) {
             fence.action_id.into_iter().for_each(|id| self.completed(id));
             if let Some(request) = fence.request {
-                // Somebody else has fenced the node: this DC's own operation is not needed if it
-                // has not begun.
+                // Another requester has fenced the node, so withdraw this DC's operation if it has not begun.
                 self.effects.push_back(Effect::WithdrawFence { ticket: request.ticket });
             }
         }
@@ -159,8 +158,8 @@ impl Dc {
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
     }
 
-    /// The operation that this DC requested was not carried out. That is not a failure if it is not
-    /// needed any more.
+    /// Handles a requested operation that did not succeed. This is not a failure if the operation is no
+    /// longer needed.
     fn fence_failed(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! How the DC sends the post-notifications of aborted transitions; see [`crate::post_notify`].
+//! Sends the post-notifications of aborted transitions; see [`crate::post_notify`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,13 +35,13 @@ impl Dc {
         sent.into_iter().for_each(|sent| self.post_notifications.keep_in_flight(sent));
     }
 
-    /// Whether an earlier transition has already sent what an action would tell.
+    /// Whether an earlier transition has already sent this notification.
     pub(super) fn is_redundant_notification(&self, action: &Action) -> bool {
         self.post_notifications.repeats(action)
             || self.execution.as_ref().is_some_and(|execution| execution.announces_adopted(action))
     }
 
-    /// Results may have been lost, so no notification can wait for them.
+    /// Called when results may have been lost, so that no notification waits for them.
     pub(super) fn lose_track(&mut self) {
         self.post_notifications = PostNotifications::default();
         self.execution.iter_mut().for_each(|execution| execution.lost_track = true);
@@ -51,20 +51,21 @@ impl Dc {
         for owed in self.post_notifications.take_ready() {
             if self.notify(now, cluster, &owed.action, &owed.tag).is_some() {
                 self.post_notifications.sent(owed);
-                // A plan from before would go on listing the operation in its notifications.
+                // An earlier plan would keep listing the operation in its notifications.
                 self.want("the operations of a clone have ended");
             }
         }
     }
 
-    /// Operations on a remote node are given up without a result when it is fenced or reconnected.
+    /// Drops notifications that wait for operations on a remote node, which are abandoned without a result
+    /// when it is fenced or reconnected.
     pub(super) fn drop_stale_notifications(&mut self) {
         if self.pending.is_empty() {
             self.post_notifications.drop_waiting();
         }
     }
 
-    /// Orders a notification outside of any transition; `None` if its node is unreachable.
+    /// Sends a notification outside of any transition; `None` if its node is unreachable.
     fn notify(
         &mut self,
         now: Instant,

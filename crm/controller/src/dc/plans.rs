@@ -1,4 +1,4 @@
-//! When the DC has a plan made, and how it begins to carry it out.
+//! Requests plans and starts executing them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,13 +48,12 @@ impl Dc {
         if !self.pace.is_planning() || self.plans != plan || !self.pace.end(now) {
             return;
         }
-        // During a stream of changes that concern no resource, packing inputs would take most of the
-        // time.
+        // During a stream of changes that affect no resource, compressing inputs would take most of the time.
         let idle = result.as_ref().is_ok_and(|plan| plan.synapses.is_empty());
         let input = input.filter(|_| !(idle && self.idle) || self.pace.is_for_event());
         self.idle = idle;
         if let Some(path) = &input {
-            // Other programs look for this line in the log.
+            // Other programs match on this log line.
             let text = format!("pengine: Calculated transition {plan}, saving inputs in {path}");
             self.log(Level::Notice, text);
             self.effects.push_back(Effect::KeepInput);
@@ -102,7 +101,7 @@ impl Dc {
         self.complete_delayed();
     }
 
-    /// Tells all members which nodes cannot leave, whenever that changes.
+    /// Broadcasts the nodes whose shutdown is blocked, whenever that set changes.
     fn tell_detained(&mut self, cluster: &Cluster, transition: &Transition) {
         let found = transition.detained.iter();
         let found = found.filter_map(|(name, why)| Some((cluster.node_id(name)?, why.to_string())));

@@ -1,4 +1,4 @@
-//! What a member keeps in the CIB: the history of its own node, and those of the remote nodes that it is
+//! The histories that a member maintains in the CIB: its own, and those of the remote nodes that it is
 //! connected to.
 
 use std::collections::BTreeMap;
@@ -21,10 +21,9 @@ impl Controller {
         }
     }
 
-    /// When an operation began, for the history. How a plan interprets a migration depends on
-    /// whether the other node probed for the resource before or after it, and the clocks of the two
-    /// nodes cannot tell. So a migration is never dated earlier than what is known about the other
-    /// node by then.
+    /// The start time to record for an operation. A plan's interpretation of a migration depends on whether
+    /// the other node probed the resource before or after it, and the two nodes' clocks are not comparable. A
+    /// migration is therefore never dated earlier than the other node's latest known operation.
     fn began_s(&self, now: Instant, operation: &Operation) -> u64 {
         let other = match operation.action.as_str() {
             "migrate_to" => "CRM_meta_migrate_target",
@@ -41,7 +40,7 @@ impl Controller {
         if self.history_of(remote).is_none() {
             return;
         }
-        // Once the next member is connected, a monitor that this one repeats says nothing.
+        // Once the connection has moved, results of this member's recurring monitors are meaningless.
         let has_moved = remote.is_some_and(|node| self.history.has_moved_away(node));
         let is_void = report.operation.interval_ms > 0 && report.outcome.status == Status::Error;
         if has_moved && is_void {
@@ -82,7 +81,7 @@ impl Controller {
         tag: String,
     ) {
         let id = remote.map_or_else(|| self.local().to_string(), str::to_owned);
-        // If the connection was lost, the others already know that no answer will come.
+        // If the connection was lost, the other members already know that no reply will come.
         let Some(history) = self.history_of(remote) else { return };
         if let Some(operation) = operation {
             let update = history.remove_recurring(id, &operation);
@@ -92,7 +91,7 @@ impl Controller {
         self.broadcast(Message::Acknowledged { tag });
     }
 
-    /// Rewrites this node's history: the CIB may be another node's, or that of another DC.
+    /// Rewrites this node's history, because the CIB may come from another node or another DC.
     pub(super) fn publish_history(&mut self) {
         let node = self.cluster.identity(self.local());
         // No plan is made before this is in the CIB, so nothing is started here in between.
@@ -116,15 +115,15 @@ impl Controller {
         self.broadcast(Message::HistoryPublished { view: self.cluster.view.id });
     }
 
-    /// Probes for what an earlier daemon has left running. Nobody else would look for resources
-    /// that have been removed from the configuration since; once found, the next plan stops them.
+    /// Probes the resources that an earlier daemon left running. No plan would probe those that have since
+    /// been removed from the configuration; once found, the next plan stops them.
     pub(super) fn probe_left_running(&mut self) {
         for (resource, agent) in std::mem::take(&mut self.cluster.setup.left_running) {
             self.effects.push_back(order(None, probe(resource, agent)));
         }
     }
 
-    /// Forgets the history of a resource, or of all: the next plan probes for it.
+    /// Deletes the history of one or all resources, so that the next plan probes them.
     pub(super) fn forget(
         &mut self,
         remote: Option<String>,
@@ -171,7 +170,7 @@ impl Controller {
         }
     }
 
-    /// Takes over the digests that a tool has written. A resource whose history it has deleted is
+    /// Adopts the digests that a tool has written. A resource whose history the tool has deleted is
     /// refreshed.
     pub(super) fn history_edited(
         &mut self,
@@ -187,9 +186,9 @@ impl Controller {
         }
     }
 
-    /// An instance of a clone was found on a remote node. Nobody could tell it anything while no member was
-    /// connected. So if this node keeps the history of one that was promoted, the next plan has all of them
-    /// told of that again.
+    /// Handles a clone instance found on a remote node, which missed all notifications while disconnected. If
+    /// this node maintains the history of a promoted instance, the next plan repeats that promotion's
+    /// notification.
     pub(super) fn tell_again(&mut self, resource: &str) {
         let own = (self.cluster.identity(self.local()), &mut self.history);
         let histories = self.histories.iter_mut();
@@ -206,9 +205,8 @@ impl Controller {
         }
     }
 
-    /// The DC has this node keep a resource as it is, here or on a remote node, although its failure calls
-    /// for fencing that node. The history records that, so every plan takes it into account, whichever
-    /// node makes it.
+    /// Blocks a resource here or on a remote node at the DC's request, although its failure calls for fencing
+    /// that node. The block is recorded in the history, so every later plan respects it, on any DC.
     pub(super) fn hold(&mut self, remote: Option<&str>, resource: &str, reason: &str) {
         let node = self.cluster.identity_of(remote.unwrap_or(self.cluster.local_name()));
         let blocked = format!("{resource} is blocked on {}", node.name);

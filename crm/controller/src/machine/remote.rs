@@ -1,4 +1,4 @@
-//! Connections to remote nodes that this member makes and loses.
+//! This member's connections to remote nodes.
 
 use cib_model::write::{RemotePresence, Update};
 use crm_executor::Operation;
@@ -10,15 +10,15 @@ use crate::remotes::Connected;
 use crate::{Effect, Level, Message, WireReport};
 
 impl Controller {
-    /// The connection to a remote node was made or ended here. Returns what the CIB has to say about
-    /// that, together with the result of the operation: no plan is made in between.
+    /// Handles a local connection to a remote node that was established or closed. Returns the CIB updates to
+    /// write together with the operation's result, so that no plan is made in between.
     pub(super) fn connection_changed(&mut self, node: &str, change: Connected) -> Vec<Update> {
         let name = node.to_owned();
         let started = self.cluster.remotes.started_on(node);
         match change {
             Connected::New => {
-                // Probe for everything that may run there, even if it is no longer configured. Until
-                // then, the recorded history is worthless.
+                // Probe everything that may run there, even if it is no longer configured. Until then, the
+                // recorded history is unreliable.
                 let all = started.clone().into_iter();
                 let probes = all.map(|(id, with)| order(Some(name.clone()), probe(id, with.agent)));
                 let probes: Vec<Effect> = probes.collect();
@@ -46,14 +46,14 @@ impl Controller {
                 }
                 let prefix = String::new();
                 self.effects.push_back(Effect::ClearAttributes { node: name, prefix });
-                // What runs there may go on: only a connection that broke is noted.
+                // Resources there may keep running; only a broken connection is recorded.
                 Vec::new()
             }
         }
     }
 
-    /// A remote node asks to begin in standby, or not. That is in the CIB before anybody hears of the
-    /// connection, so nothing is started there in between.
+    /// Records a remote node's requested start state. It reaches the CIB before the connection is announced,
+    /// so nothing is started there in between.
     pub(super) fn remote_starts_in(&mut self, node: String, standby: bool) {
         let state = if standby { "in standby" } else { "online" };
         let text = format!("remote node {node} begins {state}, as its PCMK_node_start_state says");
@@ -61,7 +61,7 @@ impl Controller {
         self.effects.push_back(Effect::Cib(vec![Update::RemoteStandby(node, standby)]));
     }
 
-    /// A member reports that the connection to a remote node has changed.
+    /// Handles a member's report that the connection to a remote node has changed.
     pub(super) fn note_connection(
         &mut self,
         member: NodeId,
@@ -85,7 +85,7 @@ impl Controller {
         }
     }
 
-    /// Forgets about a remote node that this node is not connected to any more. Returns whether it was.
+    /// Drops the state of a remote node after a disconnect. Returns whether it was connected here.
     pub(super) fn disconnect(&mut self, node: &str) -> bool {
         let was_connected = self.histories.remove(node).is_some();
         if was_connected {
@@ -95,9 +95,8 @@ impl Controller {
         was_connected
     }
 
-    /// The connection to a remote node broke. What is under way there goes on, and nobody will hear how
-    /// it ends: the CIB has it as pending until the node is fenced, or somebody is connected to it
-    /// again and has looked.
+    /// Handles a broken connection to a remote node. In-flight operations continue there, but their results
+    /// are lost: they stay pending in the CIB until the node is fenced, or is reconnected and probed.
     pub(super) fn remote_lost(
         &mut self,
         node: &str,
@@ -113,13 +112,13 @@ impl Controller {
             self.effects.push_back(Effect::Cib(vec![lost]));
         }
         self.broadcast(Message::RemoteLost { node: node.to_owned() });
-        // A repeated monitor would find out as well, but later, and not everybody has one.
+        // A recurring monitor would detect this too, but later, and none may be configured.
         if let Some(mut operation) = self.history.simulate_failure(node) {
-            // If both clusters reconnected or fenced the node, that would never end. But if a member is
-            // missing, it may be the one that has connected.
+            // Two clusters would reconnect or fence the node in an endless loop. But if a member is missing,
+            // it may be the one that has connected.
             if claimed && self.cluster.lost().next().is_none() {
                 operation.params.push((FENCE_HELD.to_owned(), "true".to_owned()));
-                // A repeated monitor would replace this failure with one that fences.
+                // A recurring monitor would replace this failure with one that causes fencing.
                 let forget = crm_executor::Input::Forget { resource: node.to_owned() };
                 self.effects.push_back(order(None, forget));
             } else if maintenance {
@@ -134,14 +133,14 @@ impl Controller {
         }
     }
 
-    /// Has alert agents told which remote nodes have come up or are gone.
+    /// Raises alerts for remote nodes that have come up or gone down.
     pub(super) fn report_remote_nodes(&mut self) {
         let news = self.cluster.remotes.take_news().into_iter();
         self.effects.extend(news.map(|(node, up)| Effect::RemoteNode { node, up }));
     }
 
-    /// A guest node has ended with the resource that it runs in. Its connection is not recovered for
-    /// that: the plan takes care of it.
+    /// Handles a guest node that has stopped along with the resource that it runs in. Recovering its
+    /// connection is left to the plan.
     pub(super) fn guest_fenced(&mut self, node: &str) {
         self.cluster.remotes.fenced(node);
         if self.disconnect(node) {
@@ -149,12 +148,12 @@ impl Controller {
         }
     }
 
-    /// The fence of a remote node was confirmed.
+    /// Handles the confirmed fencing of a remote node.
     pub(super) fn remote_fenced(&mut self, node: &str) {
         self.cluster.remotes.fenced(node);
         if self.histories.contains_key(node) {
             self.remote_lost(node, "it was fenced", false, false);
-            // After whatever this node has recorded before that.
+            // Order this after this node's earlier writes.
             let fenced = Update::Remote(node.to_owned(), RemotePresence::Fenced);
             self.effects.push_back(Effect::Cib(vec![fenced]));
         }

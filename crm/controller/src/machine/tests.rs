@@ -1,4 +1,4 @@
-//! A controller in views that the test makes up, with the others' words put in their mouths.
+//! Tests one controller with scripted views and peer messages.
 
 use std::time::Duration;
 
@@ -65,13 +65,12 @@ impl Test {
         self.handle(Input::Delivered { sender: NodeId(sender), message })
     }
 
-    /// A view of these nodes, with their incarnations: all say hello, and that they have told their
-    /// history.
+    /// Installs a view of these nodes and incarnations, in which all join and publish their history.
     fn view(&mut self, members: &[(u32, u64)]) -> Vec<Effect> {
         self.view_with(members, (2, &[]))
     }
 
-    /// The same, with what one of them is doing.
+    /// Like `view`, with one member's in-flight operations.
     fn view_with(&mut self, members: &[(u32, u64)], busy: (u32, &[Underway])) -> Vec<Effect> {
         self.view += 1;
         let ids: Vec<NodeId> = members.iter().map(|(id, _)| NodeId(*id)).collect();
@@ -102,7 +101,7 @@ impl Test {
         self.hear(id, Message::Hello(Box::new(hello(id, view))));
     }
 
-    /// Node 2 has found `db` inactive, and node 1 is told to migrate it there.
+    /// Node 2 has found `db` inactive, and node 1 is asked to migrate it there.
     fn migrating() -> Test {
         let mut test = Test::new(2);
         test.run("monitor", code::NOT_RUNNING);
@@ -113,7 +112,7 @@ impl Test {
         test
     }
 
-    /// The DC has something done on node 2.
+    /// The DC runs an action on node 2.
     fn run(&mut self, action: &str, code: i32) {
         self.run_of("db", action, code);
     }
@@ -139,8 +138,7 @@ impl Test {
         }
     }
 
-    /// The plan that the DC has asked for has these nodes fenced; one that was overtaken is made
-    /// again.
+    /// Answers the DC's plan request with fencing of these nodes, repeating it if the plan is discarded.
     fn plan(&mut self, nodes: &[&str]) -> Vec<Effect> {
         let mut effects = Vec::new();
         loop {
@@ -152,12 +150,12 @@ impl Test {
         }
     }
 
-    /// Whether the controller tells in the next view what it knows of `db`.
+    /// Whether the controller publishes its history of `db` in the next view.
     fn tells(&mut self, members: &[(u32, u64)]) -> bool {
         self.tells_with(members, &[])
     }
 
-    /// The same, with what node 1 is doing.
+    /// Like `tells`, with node 1's in-flight operations.
     fn tells_with(&mut self, members: &[(u32, u64)], busy: &[Underway]) -> bool {
         let effects = self.view_with(members, (1, busy));
         effects.iter().any(|effect| match effect {
@@ -202,7 +200,7 @@ fn a_node_that_is_not_known_to_be_down_is_expected_to_run() {
     }
 }
 
-/// What these effects record about a node.
+/// The node state that these effects record.
 fn presence(effects: &[Effect], name: &str) -> Option<Presence> {
     let updates = effects.iter().filter_map(|effect| match effect {
         Effect::Cib(updates) => Some(updates),
@@ -214,7 +212,7 @@ fn presence(effects: &[Effect], name: &str) -> Option<Presence> {
     })
 }
 
-/// What a node says when it has ended an operation, well.
+/// A node's message for a successful operation.
 fn has_ended(node: &str, operation: Operation) -> Message {
     let report = WireReport {
         node: node.into(),
@@ -228,7 +226,7 @@ fn has_ended(node: &str, operation: Operation) -> Message {
     Message::Result { report: Box::new(report) }
 }
 
-/// Nobody has asked for it: a daemon that was restarted looks for what it left running.
+/// The result was not requested: a restarted daemon probes the resources that it left running.
 #[test]
 fn a_plan_from_before_a_result_that_nobody_waits_for_is_made_again() {
     let mut test = Test::new(1);
@@ -255,7 +253,7 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
     })
 }
 
-/// Node 2 was apart for a moment, in which nobody else's view changed, and ended a start there.
+/// Node 2 was briefly partitioned without any other member's view changing, and completed a start meanwhile.
 #[test]
 fn what_a_member_has_ended_unheard_is_not_waited_for() {
     let all = [(1, 1), (2, 2), (3, 3)];
@@ -271,7 +269,7 @@ fn what_a_member_has_ended_unheard_is_not_waited_for() {
     }
 }
 
-/// Whoever removes the states of the members: one that leaves as it was told is not fenced for that.
+/// Even if a client deletes the node states, a member that was granted shutdown is not fenced for leaving.
 #[test]
 fn a_member_that_was_told_to_leave_is_expected_to_be_down_also_when_that_is_written_again() {
     let mut test = Test::new(1);
@@ -293,7 +291,7 @@ fn records(effects: &[Effect], update: &Update) -> bool {
     effects.iter().any(|e| matches!(e, Effect::Cib(updates) if updates.contains(update)))
 }
 
-/// `crm_node --remove` deletes the state of a node. It would be fenced as soon as the membership changes.
+/// `crm_node --remove` deletes the state of a node, which would then be fenced on the next membership change.
 #[test]
 fn a_node_that_has_left_in_good_order_is_still_down_once_its_state_was_deleted() {
     let mut test = Test::new(2);
@@ -339,7 +337,7 @@ fn of_plans_in_a_row_that_change_nothing_only_the_first_ones_input_is_kept() {
     assert_eq!([idle, idle, idle, stopping].map(|plan| kept(&mut test, plan)), [1, 0, 0, 1]);
 }
 
-/// Plans are made of what all members say of themselves.
+/// Plans depend on the histories that all members publish.
 #[test]
 fn no_plan_is_made_from_a_cib_before_the_members_have_written_their_histories_again() {
     let mut test = Test::new(1);
@@ -377,7 +375,7 @@ fn a_node_that_holds_a_failed_resource_says_so_in_its_history() {
     assert!(test.tells(&[(1, 1), (2, 2)]), "and whoever is the DC next");
 }
 
-/// Otherwise the fence would stay wanted and hold up every start.
+/// Otherwise the fencing would stay planned and block every start.
 #[test]
 fn all_failed_instances_of_a_clone_are_held() {
     let mut test = Test::new(2);
@@ -390,7 +388,7 @@ fn all_failed_instances_of_a_clone_are_held() {
     assert_eq!(resources.keys().collect::<Vec<_>>(), ["db:1"]);
 }
 
-/// Nothing else may happen that leads to another one, and a lost node has to be recovered.
+/// No other event may trigger a new plan, and a lost node must be recovered.
 #[test]
 fn a_plan_that_could_not_be_made_is_tried_again() {
     let mut test = Test::new(1);
@@ -401,7 +399,7 @@ fn a_plan_that_could_not_be_made_is_tried_again() {
     assert_eq!(test.plans(), plan + 1);
 }
 
-/// A plan that has `db` stopped on node 2.
+/// A plan that stops `db` on node 2.
 fn stopping(plan: u32) -> Input {
     let Input::Planned { result: Ok(mut transition), .. } = fencing(plan, &["n2"]) else {
         unreachable!("it is a plan")
@@ -475,7 +473,7 @@ fn a_stop_that_fails_each_time_is_planned_and_tried_ever_less_often() {
                     let message = Message::Result { report };
                     Some(Input::Delivered { sender: NodeId(2), message })
                 }
-                // The fail count makes another plan.
+                // The fail count change triggers another plan.
                 Effect::Attributes(_) => {
                     let change = CibChange { attributes: true, ..CibChange::default() };
                     Some(Input::CibChanged(change))
@@ -509,7 +507,7 @@ fn only_without_quorum_a_stop_goes_though_something_out_of_reach_should_stop_bef
         test.view(&[(1, 1), (2, 2)]);
         let mut begins = false;
         let mut plan = 0;
-        // A plan that was overtaken is made again.
+        // A discarded plan is requested again.
         while plan != test.plans() {
             plan = test.plans();
             let Input::Planned { result: Ok(mut transition), .. } = stopping(plan) else {
@@ -529,12 +527,12 @@ fn only_without_quorum_a_stop_goes_though_something_out_of_reach_should_stop_bef
     }
 }
 
-/// A plan that has these nodes fenced, in no order.
+/// A plan that fences these nodes, without ordering.
 fn fencing(plan: u32, nodes: &[&str]) -> Input {
     fencing_for(plan, nodes, None)
 }
 
-/// The same, for a reason.
+/// Like `fencing`, with a reason.
 fn fencing_for(plan: u32, nodes: &[&str], reason: Option<String>) -> Input {
     let action = |(id, node): (u32, &&str)| Action {
         id,

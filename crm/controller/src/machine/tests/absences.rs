@@ -1,8 +1,8 @@
-//! The stories of members that were absent.
+//! Timelines of node outages.
 
 use super::*;
 
-/// What the DC tells the members about absences; they hear it.
+/// Delivers the DC's outage broadcasts and returns their timelines.
 fn stories(test: &mut Test, effects: Vec<Effect>) -> Vec<String> {
     let told = effects.into_iter().rev().find_map(|effect| match effect {
         Effect::Broadcast(Message::Absences(stories)) => Some(stories),
@@ -40,7 +40,7 @@ fn the_dc_tells_the_story_of_each_absence() {
     assert_eq!(stories(&mut test, effects), [&*back, late]);
 }
 
-/// A DC that was only paused may keep its role, but has not seen that it was missed.
+/// A DC that was only paused may keep its role, but has not observed its own outage.
 #[test]
 fn a_dc_that_returns_is_told_of_its_own_absence() {
     let mut test = Test::new(1);

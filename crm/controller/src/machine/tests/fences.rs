@@ -1,4 +1,4 @@
-//! Fences: of whom, for what, and what counts.
+//! Fencing requests and the interpretation of their results.
 
 use super::*;
 
@@ -29,7 +29,7 @@ fn a_dc_that_is_being_fenced_leaves_the_others_to_the_next_one() {
     assert_eq!(fences(&effects), [], "its power may be cut between their off and on");
     assert!(test.controller.poll_timeout().is_none_or(|at| at > NOW), "nor does it try at once");
 
-    // Its own fence fails: it goes on.
+    // The DC's own fencing fails, so it continues.
     let fenced = Fenced {
         tickets: vec![ticket],
         target: "n1".into(),
@@ -74,7 +74,7 @@ fn plans_wait_for_a_missing_node_until_it_returns_or_is_off_or_the_patience_is_o
     assert!(plans(&effects) && !asks(&effects), "{effects:?}");
 }
 
-/// The DC of three has asked for a fence of node 3, which is lost. Returns its ticket.
+/// The DC of three nodes has requested fencing of the lost node 3. Returns the ticket.
 fn fencing_the_third() -> (Test, u64) {
     let mut test = Test::new(1);
     test.view(&[(1, 1), (2, 2)]);
@@ -111,8 +111,8 @@ fn third_is_fenced(ticket: u64) -> Input {
     })
 }
 
-/// The fence for an earlier incarnation ends the one that has just joined, its *on* brings up the
-/// next one, which a second fence would end, and so on.
+/// Fencing of an earlier incarnation kills the one that has just joined, its *on* boots the next one, which a
+/// second fencing would kill, and so on.
 #[test]
 fn a_node_lost_while_its_fence_is_under_way_may_return_before_it_is_fenced_again() {
     for returns in [true, false] {
@@ -143,7 +143,7 @@ fn a_node_lost_while_its_fence_is_under_way_may_return_before_it_is_fenced_again
     }
 }
 
-/// Otherwise it would be fenced for ever: it can never greet again.
+/// Otherwise the node would be fenced forever, because it can never send its join message.
 #[test]
 fn a_node_that_was_back_for_a_moment_without_greeting_is_fenced_once_more_at_most() {
     let (mut test, ticket) = fencing_the_third();
@@ -199,12 +199,12 @@ fn a_fence_that_a_new_plan_does_not_need_is_withdrawn_once() {
     let Input::Fenced(fenced) = third_is_fenced(ticket) else { unreachable!() };
     let error = Some("withdrawn".to_owned());
     test.handle(Input::Fenced(Fenced { error, ..fenced }));
-    // That was not a failure: the next one is asked for at once.
+    // That was not a failure, so the next request has no backoff.
     test.view(&[(1, 1), (2, 2)]);
     assert_eq!(fences(&test.plan(&["n3"])).len(), 1);
 }
 
-/// The controller of node 1, which has heard that `db` had two nodes fenced.
+/// The controller of node 1, which has recorded that failures of `db` got two nodes fenced.
 pub(super) fn with_two_fences_of_members() -> Test {
     let mut test = Test::new(1);
     for target in ["n2", "n3"] {
@@ -218,8 +218,8 @@ pub(super) fn with_two_fences_of_members() -> Test {
     test
 }
 
-/// The plan that the DC has asked for has a node fenced, because `db` failed there. One that was overtaken is
-/// made again.
+/// Answers the DC's plan request with fencing of a node on which `db` failed, repeating it if the plan is
+/// discarded.
 pub(super) fn fence_for_db(test: &mut Test, node: &str) -> Vec<Effect> {
     let (mut plan, mut effects) = (0, Vec::new());
     while plan != test.plans() {
@@ -247,13 +247,13 @@ fn a_member_is_not_fenced_for_what_has_had_others_fenced_in_vain() {
     let effects = test.handle(fencing_for(1, &["n2"], reason.clone()));
     assert_eq!((fences(&effects), holds(&effects)), (vec![], vec![(2, "db")]));
     assert!(test.controller.poll_timeout().is_none_or(|at| at > NOW), "nor does it try at once");
-    // It is said once, however often the plan is made before the history says so.
+    // The block is broadcast once, however often the plan repeats before the history records it.
     test.hear(2, Message::Replan { reason: "x".into() });
     let effects = test.handle(fencing_for(2, &["n2"], reason));
     assert_eq!((fences(&effects), holds(&effects)), (vec![], vec![]));
 }
 
-/// It does not listen to the DC of an earlier view. The fence would stay wanted and hold up every start.
+/// A member ignores the DC of an earlier view. The fencing would stay planned and block every start.
 #[test]
 fn a_member_is_told_again_in_a_new_view_what_is_blocked_there() {
     let mut test = with_two_fences_of_members();
@@ -267,7 +267,7 @@ fn a_node_that_is_lost_or_to_be_fenced_for_another_reason_always_is() {
     let failed = Some(crm_graph::failed_there("db"));
     let mut test = with_two_fences_of_members();
     test.view(&[(1, 1), (2, 2)]);
-    // The plan that was being made when it was lost does not count.
+    // The plan that was in progress when the node was lost is discarded.
     test.handle(fencing_for(1, &["n3"], failed.clone()));
     let effects = test.handle(fencing_for(2, &["n3"], failed));
     assert_eq!(fences(&effects).first().map(|f| f.0), Some("n3"), "{effects:?}");
@@ -347,7 +347,7 @@ fn a_dc_that_is_being_unfenced_has_others_unfenced_too_and_records_with_what() {
     assert_eq!(written, ["#node-unfenced", "#unfencing-failed", "#digests-all"], "{effects:?}");
 }
 
-/// The confirmation may come while the members change, so that the CIB does not have it yet.
+/// The confirmation may race with a membership change, so that the CIB does not have it yet.
 #[test]
 fn a_confirmed_fence_is_known_as_long_as_all_members_have_heard_of_it() {
     for (nobody_new, expected) in [(true, Presence::Fenced), (false, LOST)] {
@@ -358,19 +358,19 @@ fn a_confirmed_fence_is_known_as_long_as_all_members_have_heard_of_it() {
         assert_eq!(test.controller.fenced_nodes(), [("n3".to_owned(), None)]);
         let recorded = presence(&test.view(&[(1, 1), (2, 2)]), "n3");
         assert_eq!(recorded, Some(expected));
-        // It is back, and lost again.
+        // The node rejoins and is lost again.
         test.view(&[(1, 1), (2, 2), (3, 4)]);
         let until = Some(1_700_000_001_000);
         assert_eq!(test.controller.fenced_nodes(), [("n3".to_owned(), until)]);
         let recorded = presence(&test.view(&[(1, 1), (2, 2)]), "n3");
         assert_eq!(recorded, Some(LOST));
-        // Nobody can tell any more whether something was before that.
+        // After a clock step, earlier timestamps are no longer comparable.
         test.handle(Input::Clock(0));
         assert!(test.controller.fenced_nodes().is_empty());
     }
 }
 
-/// Its new daemon is a member before it is heard, and is lost before or after that.
+/// The new daemon becomes a member before its join message arrives, and is lost before or after that.
 #[test]
 fn a_fence_that_is_confirmed_when_the_node_is_back_says_nothing_of_its_new_incarnation() {
     for (heard, back) in [(true, true), (false, true), (false, false)] {

@@ -1,9 +1,9 @@
-//! What a node says when it joins, and members that do not greet.
+//! Join messages and join timeouts.
 
 use super::*;
 
-/// What an earlier daemon has left running is probed for once, as soon as this node has joined: what
-/// is no longer configured would never be found otherwise, and so never be stopped.
+/// Resources left running by an earlier daemon are probed once, as soon as this node has joined. Those that
+/// are no longer configured would otherwise never be found and stopped.
 #[test]
 fn what_an_earlier_daemon_left_running_is_probed_for_once() {
     let mut test = Test::new(2);
@@ -41,7 +41,7 @@ fn what_an_earlier_daemon_left_running_is_probed_for_once() {
     assert!(told, "its history says that it runs: {effects:?}");
 }
 
-/// A member that never greets holds up the election: who it is has to be in the log.
+/// A member that never sends its join message blocks the election, so the log must name it.
 #[test]
 fn a_member_that_does_not_greet_is_named_ever_less_often() {
     let mut test = Test::new(2);
@@ -75,7 +75,7 @@ fn a_member_that_does_not_greet_is_named_ever_less_often() {
     assert!(said.iter().all(|(_, text)| text.contains("n3") && !text.contains("n1")), "{said:?}");
 }
 
-/// Until then, an operator sees that nothing is started, and has to be told why.
+/// While the cluster forms, nothing is started, and the operator needs to see why.
 #[test]
 fn what_a_forming_cluster_waits_for_is_known() {
     let mut test = Test::new(2);
@@ -105,7 +105,7 @@ fn what_a_forming_cluster_waits_for_is_known() {
     assert_eq!(test.controller.waits_for(), None);
 }
 
-/// Nobody can go on without a member that may still carry out earlier orders, so it has to leave.
+/// The cluster cannot ignore a member that may still execute earlier requests, so it is evicted.
 #[test]
 fn a_member_that_does_not_greet_in_time_has_to_leave() {
     let in_view_without_greeting = |local| {
@@ -141,7 +141,7 @@ fn a_member_that_does_not_greet_in_time_has_to_leave() {
     assert_eq!(at.since(NOW), Duration::from_secs(120), "election-timeout");
     assert!(matches!(message, Message::Expel { node: NodeId(3), view: 9, .. }), "{message:?}");
 
-    // The others record it as pending once it has left, which has it fenced.
+    // Once the node has left, the others record it as pending, which gets it fenced.
     test.hear(1, message.clone());
     let recorded = presence(&test.view(&[(1, 1), (2, 2)]), "n3");
     assert!(matches!(recorded, Some(Presence::Pending { .. })), "{recorded:?}");

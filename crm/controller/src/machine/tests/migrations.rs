@@ -1,9 +1,9 @@
-//! Migrations: what may have arrived at the target, and who looks for it.
+//! Tracking and reprobing of inbound migrations.
 
 use super::*;
 
-/// The target has looked for the resource by a clock that is an hour ahead: by its source's clock the
-/// migration would be earlier than that, and a plan would take it not to have arrived.
+/// The target probed the resource with a clock that is an hour ahead. By the source's clock the migration
+/// would precede the probe, and a plan would conclude that the resource has not arrived.
 #[test]
 fn a_migration_is_later_than_what_its_target_did_before_whatever_the_clocks_say() {
     let mut test = Test::new(2);
@@ -33,7 +33,7 @@ fn a_migration_is_later_than_what_its_target_did_before_whatever_the_clocks_say(
     assert!(told.started_s < probed.started_s, "nothing else is affected");
 }
 
-/// The target of a migration looks for the resource with the parameters that the source has.
+/// The target of a migration probes the resource with the source's parameters.
 #[test]
 fn the_target_of_a_migration_expects_the_resource_with_its_parameters() {
     let mut test = Test::new(2);
@@ -47,7 +47,7 @@ fn the_target_of_a_migration_expects_the_resource_with_its_parameters() {
     assert!(effects.contains(&Effect::Execute(crm_executor::Input::Expect(operation))));
 }
 
-/// What it was told to migrate there would arrive at a host that knows nothing of it.
+/// Otherwise a queued migration would arrive at a host that does not expect it.
 #[test]
 fn a_node_that_is_lost_or_was_away_is_not_a_target_of_what_has_not_begun() {
     let lost_target = |effects: &[Effect]| {
@@ -71,7 +71,7 @@ fn what_may_have_arrived_from_a_lost_node_is_looked_for_again() {
     assert!(!Test::migrating().tells(&[(1, 9), (2, 2), (3, 3)]), "its source was restarted");
 }
 
-/// Only its source says where it is, until the target has done its part.
+/// Only the source's history records the resource's location until the target has done its part.
 #[test]
 fn what_was_heard_to_have_ended_is_looked_for_once_its_source_is_gone() {
     let ended = || {
@@ -99,7 +99,7 @@ fn what_has_arrived_is_known_whatever_becomes_of_its_source() {
     assert!(test.tells(&[(2, 2), (3, 3)]));
 }
 
-/// Its source goes on with it unheard, so it may arrive after this node has stopped it.
+/// The partitioned source continues the migration, so the resource may arrive after this node has stopped it.
 #[test]
 fn what_was_stopped_while_its_source_was_out_of_reach_is_looked_for_again() {
     let mut test = Test::migrating();
@@ -112,7 +112,7 @@ fn what_was_stopped_while_its_source_was_out_of_reach_is_looked_for_again() {
     assert!(test.tells(&[(2, 2), (3, 3)]), "nothing is under way any more");
 }
 
-/// Otherwise a plan would start what depends on `db` before it is started again.
+/// Otherwise a plan would start the dependents of `db` before `db` is started again.
 #[test]
 fn a_stop_under_way_is_known_though_the_resource_is_looked_for_again() {
     let mut test = Test::migrating();
@@ -124,7 +124,7 @@ fn a_stop_under_way_is_known_though_the_resource_is_looked_for_again() {
     assert!(test.tells(&[(2, 2), (3, 3)]));
 }
 
-/// Who is told to forget what it found out about `db`.
+/// The nodes that are asked to discard their probe result for `db`.
 fn reprobed(effects: &[Effect]) -> Vec<u32> {
     let reprobed = |effect: &Effect| match effect {
         Effect::Broadcast(Message::Forget { to, resource, tag: Some(_), .. }) => {
@@ -150,7 +150,7 @@ fn a_migration_that_no_plan_counts_on_is_probed_for_when_it_has_ended() {
     assert_eq!(reprobed(&test.hear(3, has_ended("n3", operation))), []);
 }
 
-/// Node 1 hears that node 3 is to migrate `db` to node 2.
+/// Node 1 receives a request for node 3 to migrate `db` to node 2.
 fn migrating_to_2() -> (Test, Message) {
     let mut operation = operation("migrate_to");
     operation.params.push(("CRM_meta_migrate_target".into(), "n2".into()));
@@ -168,7 +168,7 @@ fn what_a_fenced_node_was_migrating_is_probed_for_before_anything_else() {
     assert_eq!(reprobed(&test.handle(is_fenced(3, false))), [0; 0], "once");
 }
 
-/// Its new daemon does not know what the lost node may still send to it.
+/// The target's new daemon does not know about inbound migrations from the lost node.
 #[test]
 fn a_restarted_target_is_probed_as_well() {
     let (mut test, _) = migrating_to_2();
@@ -201,7 +201,7 @@ fn what_goes_to_another_node_is_not_doubted_here() {
     assert!(test.tells(&[(2, 2), (3, 3)]));
 }
 
-/// The result of a probe may be from before the request, so that is repeated.
+/// A probe result may predate the request, so the request is repeated.
 #[test]
 fn a_reprobe_that_a_member_may_not_have_heard_of_is_repeated() {
     let (mut test, _) = migrating_to_2();

@@ -1,4 +1,4 @@
-//! What the instances of a clone have yet to be told of.
+//! Tracking of outstanding post-notifications.
 
 use super::*;
 
@@ -6,7 +6,8 @@ const PROMOTES: (&str, &str) = ("CRM_meta_notify", "true");
 const TELLS: [(&str, &str); 2] =
     [("CRM_meta_notify_type", "post"), ("CRM_meta_notify_operation", "promote")];
 
-/// Whether the end of this operation of `db` is recorded as untold, if anything is recorded of that.
+/// Whether the post-notification for this operation of `db` is recorded as outstanding; `None` if nothing is
+/// recorded.
 fn untold(effects: &[Effect], operation: &str) -> Option<bool> {
     effects.iter().find_map(|effect| {
         let Effect::Cib(updates) = effect else { return None };
@@ -17,7 +18,7 @@ fn untold(effects: &[Effect], operation: &str) -> Option<bool> {
     })
 }
 
-/// The plan that the DC has asked for has this done with `db` on node 2.
+/// Answers the DC's plan request with this operation on `db` on node 2.
 fn planned(test: &mut Test, operation: &str, attributes: &[(&str, &str)]) -> Vec<Effect> {
     let plan = test.plans();
     let Input::Planned { result: Ok(mut transition), .. } = stopping(plan) else {
@@ -30,8 +31,8 @@ fn planned(test: &mut Test, operation: &str, attributes: &[(&str, &str)]) -> Vec
     test.handle(Input::Planned { plan, result: Ok(transition), input: None })
 }
 
-/// The next plan then makes up for the notifications that a former one did not get to, although the
-/// promotion has ended before it was made.
+/// The next plan then sends the notifications that an aborted one did not, even though the promotion has
+/// already ended.
 #[test]
 fn a_promotion_is_recorded_as_untold_until_the_notifications_after_it_are_ordered() {
     let mut test = Test::new(1);
@@ -50,7 +51,7 @@ fn a_promotion_is_recorded_as_untold_until_the_notifications_after_it_are_ordere
     assert_eq!(untold(&effects, "promote"), Some(false), "{effects:?}");
 }
 
-/// What a node says of itself must not undo that.
+/// A node that republishes its history must preserve the mark.
 #[test]
 fn a_node_knows_what_its_instance_is_yet_to_be_told_of() {
     let mut test = Test::new(2);

@@ -1,4 +1,4 @@
-//! A member that speaks for the remote node `far`.
+//! The connection host of the remote node `far`.
 
 use cib_model::write::{OperationRecord, OperationResult};
 
@@ -17,14 +17,14 @@ fn report(operation: Operation, code: i32) -> Report {
     Report { operation, call: 1, outcome, started: NOW, ran, queued: ran }
 }
 
-/// The DC has this done on `far` by a member.
+/// The DC's request for a member to run this operation on `far`.
 fn ordered(to: u32, operation: Operation) -> Message {
     let remote = Some("far".to_owned());
     Message::Execute { to: NodeId(to), operation, remote, instance: false }
 }
 
 impl Test {
-    /// The DC has node 2, which is this one, work on the connection to `far`, and it succeeds.
+    /// Runs a successful action on the connection to `far` on the local node 2.
     fn connect(&mut self, action: &str) -> Vec<Effect> {
         let operation = connection(action);
         let (to, remote) = (NodeId(2), None);
@@ -40,7 +40,7 @@ impl Test {
     }
 }
 
-/// The actions that `far` is asked for, with their resources.
+/// The actions requested on `far`, with their resources.
 fn asked(effects: &[Effect]) -> Vec<(&str, &str)> {
     let one = |effect| match effect {
         &Effect::ExecuteRemotely { input: crm_executor::Input::Execute(ref operation), .. } => {
@@ -51,7 +51,7 @@ fn asked(effects: &[Effect]) -> Vec<(&str, &str)> {
     effects.iter().filter_map(one).collect()
 }
 
-/// If the router is lost, the others have to know what may run on the remote node.
+/// If the connection host is lost, the others must know what may be running on the remote node.
 #[test]
 fn all_members_know_of_a_start_on_a_remote_node_before_it_begins() {
     assert_eq!(ordered(2, operation("start")).guarantee(), Guarantee::Safe);
@@ -83,7 +83,7 @@ fn a_new_connection_looks_for_whatever_any_member_has_started_there() {
     assert!(at_once, "{effects:?}");
 }
 
-/// A plan that has node 2 connect to `far`.
+/// A plan in which node 2 connects to `far`.
 fn connecting(plan: u32) -> Input {
     let Input::Planned { plan, result: Ok(mut transition), input } = stopping(plan) else {
         unreachable!("it is a plan")
@@ -96,7 +96,7 @@ fn connecting(plan: u32) -> Input {
     Input::Planned { plan, result: Ok(transition), input }
 }
 
-/// Node 2 connects to `far`, as planned, and looks for `db` there. Returns the number of that plan.
+/// Node 2 connects to `far` as planned, and probes `db` there. Returns the plan number.
 fn connect_as_planned(test: &mut Test, now: Instant) -> u32 {
     test.hear(1, ordered(3, operation("start")));
     let plan = test.plans();
@@ -127,7 +127,7 @@ fn what_is_found_on_a_remote_node_is_planned_for_together_with_its_connection() 
     }
 }
 
-/// For each instance of a clone that is found there, a member may ask for a plan that tells it who is promoted.
+/// Each clone instance found there may make a member request a plan that repeats the promotion notification.
 #[test]
 fn a_plan_that_a_member_asks_for_waits_for_what_is_found_on_a_remote_node() {
     let mut test = Test::new(1);
@@ -138,7 +138,7 @@ fn a_plan_that_a_member_asks_for_waits_for_what_is_found_on_a_remote_node() {
     assert_eq!(test.plans(), plan + 1);
 }
 
-/// Alone, it would wait for others as long as a plan takes.
+/// On its own, the change would be debounced for about one planning time.
 #[test]
 fn a_change_of_the_configuration_does_not_delay_the_plan_for_a_new_connection() {
     let mut test = Test::new(1);
@@ -149,7 +149,7 @@ fn a_change_of_the_configuration_does_not_delay_the_plan_for_a_new_connection() 
     assert_eq!(test.plans(), plan + 1);
 }
 
-/// Otherwise it would be told to stop everything, and be disconnected again.
+/// Otherwise the node would be asked to stop everything, and be disconnected again.
 #[test]
 fn a_remote_node_that_lost_its_connection_while_it_shut_down_does_not_go_on_with_that() {
     let mut test = Test::new(1);
@@ -184,7 +184,7 @@ fn nobody_hears_how_something_ends_that_was_under_way_when_the_connection_broke(
     assert!(matches!(effects[..], [Effect::Broadcast(Message::Refused { .. })]), "{effects:?}");
 }
 
-/// Whether `far` is reported as up or gone.
+/// The up and down reports for `far`.
 fn reported(effects: &[Effect]) -> Vec<bool> {
     let one = |effect: &Effect| match effect {
         Effect::RemoteNode { node, up } if node == "far" => Some(*up),
@@ -198,7 +198,7 @@ fn a_remote_node_is_reported_when_it_comes_up_and_when_it_is_gone() {
     let mut test = Test::new(1);
     let connects = |node: &str| has_ended(node, connection("start"));
     assert_eq!(reported(&test.hear(2, connects("n2"))), [true]);
-    // Nothing has happened to it when the member in between is lost, and the next one connects.
+    // A failover of the connection host is not reported as a change of the remote node.
     assert!(reported(&test.view(&[(1, 1), (3, 3)])).is_empty());
     assert!(reported(&test.hear(3, connects("n3"))).is_empty());
     let lost = || Message::RemoteLost { node: "far".to_owned() };
@@ -207,7 +207,7 @@ fn a_remote_node_is_reported_when_it_comes_up_and_when_it_is_gone() {
     assert!(reported(&test.hear(1, lost())).is_empty(), "that was an earlier connection");
 }
 
-/// Otherwise the two clusters would take turns at fencing it.
+/// Otherwise the two clusters would take turns fencing the node.
 #[test]
 fn a_remote_node_that_another_cluster_has_taken_is_left_alone_until_somebody_decides() {
     let mut test = Test::new(2);
@@ -222,7 +222,7 @@ fn a_remote_node_that_another_cluster_has_taken_is_left_alone_until_somebody_dec
     assert!(effects.iter().any(held), "{effects:?}");
 }
 
-/// It is started there again each time that the node is back.
+/// The resource is started there again each time the node returns.
 #[test]
 fn a_remote_node_is_not_fenced_again_and_again_for_what_cannot_be_stopped() {
     let mut test = Test::new(1);
@@ -258,7 +258,7 @@ fn a_remote_node_is_not_fenced_again_and_again_for_what_cannot_be_stopped() {
     assert!(effects.iter().any(is_held), "{effects:?}");
 }
 
-/// The others know it by another number once the node is connected again.
+/// The other members renumber the fencing record once the node is reconnected.
 #[test]
 fn a_member_that_was_away_counts_the_fence_of_a_remote_node_once() {
     let all = [(1, 1), (2, 2), (3, 3)];
@@ -283,7 +283,8 @@ fn a_member_that_was_away_counts_the_fence_of_a_remote_node_once() {
     }
 }
 
-/// The former router no longer keeps its history, so the fence would stay wanted and hold up every start.
+/// The previous connection host no longer maintains the history, so the fencing would stay planned and block
+/// every start.
 #[test]
 fn whoever_is_connected_to_a_remote_node_next_is_told_what_is_blocked_there() {
     let mut test = with_two_fences_of_members();
