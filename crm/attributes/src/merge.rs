@@ -57,7 +57,7 @@ impl Attributes {
     ) {
         let members: BTreeSet<String> = members.into_iter().collect();
         if id == self.view && members == self.members {
-            return; // only the verdict on quorum has changed
+            return; // only the quorum state has changed
         }
         let stays = |node: &String| members.contains(node) || !nodes.contains(node);
         for attribute in self.table.values_mut() {
@@ -177,8 +177,8 @@ impl Attributes {
             }
         }
         merge.changes.into_iter().for_each(|change| self.change(now, change));
-        // The CIB may be from another partition: also write what this replica had before, and
-        // remove what no member has any more.
+        // The CIB may be from another partition: rewrite this replica's previous attributes too, and remove
+        // those that no member has any more.
         self.mark_all(now);
         for (name, attribute) in old {
             let gone = |node: &&String| self.get(node, &name).is_none();

@@ -335,7 +335,7 @@ impl Controller {
         let elected = !self.role.is_joining();
         let limit = Duration::from_millis(if elected { publishing_ms } else { greeting_ms });
         let Some(overdue) = joining.overdue(now, limit) else { return };
-        // Until then the store reports what it is waiting for.
+        // Until the CIB is in sync, the store logs the reason for the delay.
         if self.cluster.synced.is_none() {
             return;
         }

@@ -177,7 +177,7 @@ impl Graph<'_> {
             let pseudo = head.kind == ActionKind::Pseudo;
             let mut inputs = Vec::new();
             if pseudo {
-                // Looking for inputs changes relations, but `Plan::dot` has to show all of them.
+                // Computing inputs modifies the relations, but `Plan::dot` must show all of them.
                 let before = self[action].before.clone();
                 inputs = self.graph_inputs(action);
                 self[action].before = before;

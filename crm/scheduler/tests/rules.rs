@@ -88,7 +88,7 @@ fn the_rules_are_kept() {
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// The controller can see what a missing pseudo-action waits for.
+/// The graph exposes the dependencies of an omitted pseudo-action to the controller.
 #[test]
 fn a_marker_that_is_missing_says_what_it_waits_for() {
     let cib = small::cib(

@@ -51,7 +51,7 @@ pub struct Format {
     alternative: &'static str,
 }
 
-/// Why a directory cannot be used.
+/// An error that makes a directory unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A newer release has written the directory.

@@ -7,8 +7,8 @@ use std::fs;
 pub(super) fn give_back() {
     let Ok(maps) = fs::read_to_string("/proc/self/maps") else { return };
     for (start, end) in unwritten(&maps) {
-        // SAFETY: these pages have the contents of a file that is mapped privately, and nobody has
-        // written to them, so the next access finds the same contents.
+        // SAFETY: these pages belong to a private file mapping and were never written, so the next access
+        // reads the same contents.
         let _ =
             unsafe { libc::madvise(start as *mut libc::c_void, end - start, libc::MADV_DONTNEED) };
     }

@@ -223,7 +223,7 @@ impl Node {
     pub(super) fn executor_effect(&mut self, now: Instant, effect: crm_executor::Effect) {
         match effect {
             crm_executor::Effect::Run { run, operation, keep } => {
-                // The other nodes recover what ran here.
+                // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
                     !self.ending || !operation.may_activate(),
                     "{} of {} after this node has left the cluster",

@@ -98,7 +98,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     cluster.kept.remove(&NodeId(2));
     cluster.boot(1);
     cluster.boot(2);
-    // Something is started as soon as there is a DC.
+    // A resource is started as soon as there is a DC.
     cluster.planner = |cib, _| match op_count(cib, "start") {
         0 => plan(vec![(action(1, ActionKind::Resource, "start", 1), vec![])]),
         _ => plan(vec![]),

@@ -24,7 +24,7 @@ bitflags! {
 /// Sentinel for a score that would have become negative.
 const HELD: i32 = -INFINITY * 100;
 
-/// What a colocation affects.
+/// The target of a colocation's effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Affects {
     Nothing,

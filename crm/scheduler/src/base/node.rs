@@ -35,9 +35,9 @@ pub(crate) struct Node {
     pub(crate) fail_standby: bool,
     pub(crate) seen: bool,
     pub(crate) expected_up: bool,
-    /// Whether its history has been unpacked.
+    /// Whether the node's history has been unpacked.
     pub(crate) unpacked: bool,
-    /// Whether its connection has to be reset, or its guest resource recovered.
+    /// Whether the node's connection must be reset, or its guest resource recovered.
     pub(crate) remote_reset: bool,
     pub(crate) remote_fenced: bool,
     /// Whether the cluster was connected to the node and has not recorded a disconnect.

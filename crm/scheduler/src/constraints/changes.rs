@@ -145,8 +145,8 @@ impl Constrained {
         changed
     }
 
-    /// Compares one active operation with the configuration, schedules what a difference requires,
-    /// and returns whether there was one.
+    /// Compares one active operation with the configuration, schedules any required actions, and returns
+    /// whether they differ.
     pub(crate) fn check_action_config(&mut self, rsc: RscIx, node: NodeIx, at: OpRef) -> bool {
         let model = Arc::clone(&self.model);
         let op = at.of(&model);

@@ -8,7 +8,7 @@ use super::update::Effect;
 use crate::base::{Action, ActionFlags, ActionIx, NodeIx, OrderFlags, RscIx, Sym, Variant, task};
 use crate::status::Places;
 
-/// Which actions of a relation changed.
+/// The actions of a relation that changed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Changed {
     pub(crate) first: bool,
