@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn each_recipient_is_told_one_event_after_the_other() {
+    fn recipient_gets_events_sequentially() {
         let mut machine = configured(
             "<alert id='a' path='/x'><recipient id='r1' value='1'/><recipient id='r2' value='2'/>\
              </alert>",
@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_although_the_cluster_does_what_it_can_is_reported_until_it_is_over() {
+    fn persistent_problem_is_reported_until_it_clears() {
         let mut machine = configured(&format!(
             "<alert id='a' path='/x'>{URGENT}</alert><alert id='b' path='/y'/>"
         ));
@@ -649,7 +649,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_are_reported_only_if_they_find_something_else() {
+    fn only_unexpected_probe_results_are_reported() {
         let mut machine = configured("<alert id='a' path='/x'/>");
         machine.event(0, &monitor(0, 7, 7));
         assert_eq!(machine.poll_effect(), None);
@@ -659,7 +659,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_agent_misses_events_and_that_is_said() {
+    fn dropped_events_of_a_slow_agent_are_logged() {
         let mut machine = configured("<alert id='a' path='/x'/>");
         for _ in 0..WAITING_MAX + 3 {
             machine.event(0, &node("n1", true));

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_kept_is_opened_and_what_was_changed_is_not() {
+    fn stored_secret_opens_and_tampered_secret_is_rejected() {
         let secret = Secret::new("pa ss=wörd").unwrap();
         assert_eq!(Secret::open("pa ss=wörd\n", &format!("{}\n", secret.sign())), Ok(secret));
         let other = Secret::new("other").unwrap();
@@ -142,14 +142,14 @@ mod tests {
     }
 
     #[test]
-    fn values_that_agents_could_not_read_are_refused() {
+    fn rejects_values_that_agents_cannot_read() {
         for value in ["", "a\nb", "a ", "lrm://", "a\0", &"x".repeat(VALUE_MAX + 1)] {
             assert!(Secret::new(value).is_err(), "{value:?}");
         }
     }
 
     #[test]
-    fn a_place_is_below_the_folder() {
+    fn secret_path_stays_inside_the_directory() {
         for (resource, parameter) in
             [("..", "p"), ("", "p"), ("a/b", "p"), ("r", ".."), ("r", "a/b"), ("r", "p.sign")]
         {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_does_not_show_itself() {
+    fn secret_is_redacted_when_formatted() {
         assert_eq!(format!("{:?}", Secret::new("open sesame").unwrap()), "Secret(11 bytes)");
     }
 }

@@ -122,7 +122,7 @@ fn the_attributes_of_a_remote_node_outlive_all_members_that_have_set_them() {
 }
 
 #[test]
-fn what_was_deleted_on_a_remote_node_does_not_return_with_a_member_that_was_cut_off() {
+fn deleted_remote_attribute_is_not_restored_by_a_rejoining_member() {
     let all = ["n1", "n2", "n3"];
     let mut members = Members::new(&all);
     members.view(1, &[&["n1"], &["n2"], &["n3"]]);
@@ -138,7 +138,7 @@ fn what_was_deleted_on_a_remote_node_does_not_return_with_a_member_that_was_cut_
 }
 
 #[test]
-fn a_node_that_the_others_were_without_for_a_while_has_the_same_table_as_they() {
+fn rejoining_node_converges_on_the_same_table() {
     let all = ["n1", "n2", "n3"];
     let mut members = Members::new(&all);
     members.view(1, &[&["n1"], &["n2"], &["n3"]]);
@@ -166,7 +166,7 @@ fn a_node_that_the_others_were_without_for_a_while_has_the_same_table_as_they() 
 }
 
 #[test]
-fn what_is_changed_while_members_tell_their_values_is_not_lost() {
+fn updates_during_a_merge_are_not_lost() {
     let mut attributes = Attributes::new("n1");
     attributes.handle(at(1), view(1, &["n1", "n2"], true));
     attributes.handle(at(1), own("n1", 1, &[]));
@@ -182,7 +182,7 @@ fn what_is_changed_while_members_tell_their_values_is_not_lost() {
 }
 
 #[test]
-fn what_is_told_for_another_view_and_by_others_counts_for_nothing() {
+fn merge_ignores_values_from_other_views_and_other_senders() {
     let mut attributes = Attributes::new("n1");
     attributes.handle(at(1), view(2, &["n1", "n2"], true));
     attributes.handle(at(1), own("n1", 2, &[]));
@@ -195,7 +195,7 @@ fn what_is_told_for_another_view_and_by_others_counts_for_nothing() {
 }
 
 #[test]
-fn replicas_that_differ_without_a_reason_say_so_and_agree_again() {
+fn diverged_replicas_log_an_error_and_converge() {
     let all = ["n1", "n2"];
     let mut members = Members::new(&all);
     members.view(1, &[&["n1"], &["n2"]]);
@@ -229,7 +229,7 @@ fn writer_and_others_have_the_same_table_after_an_attribute_was_removed() {
 }
 
 #[test]
-fn a_member_that_never_tells_its_values_does_not_make_the_others_keep_changes_for_ever() {
+fn buffered_changes_are_bounded_if_a_member_never_sends_its_values() {
     let mut attributes = Attributes::new("n1");
     attributes.handle(at(1), view(1, &["n1", "n2"], true));
     let large = "x".repeat(9 << 20);
@@ -276,7 +276,7 @@ fn dampening_writes_the_last_value_once() {
 }
 
 #[test]
-fn a_lost_node_takes_its_values_along_and_tells_them_again() {
+fn lost_node_values_are_removed_and_restored_on_rejoin() {
     let mut attributes = writer();
     attributes.handle(at(0), update(Update::set("n2", "a", "1")));
     written(&mut attributes);
@@ -289,7 +289,7 @@ fn a_lost_node_takes_its_values_along_and_tells_them_again() {
 }
 
 #[test]
-fn what_the_cib_has_and_nobody_knows_is_removed() {
+fn stale_attributes_are_removed_from_the_cib() {
     let mut attributes = writer();
     attributes.handle(at(0), update(Update::set("n2", "a", "1")));
     written(&mut attributes);
@@ -305,7 +305,7 @@ fn what_the_cib_has_and_nobody_knows_is_removed() {
 }
 
 #[test]
-fn what_a_node_has_from_the_start_is_told_and_written_like_all_else() {
+fn initial_attributes_are_broadcast_and_written() {
     let mut alone = Attributes::new("n1").with_own("set", "1");
     alone.handle(at(0), view(1, &["n1"], false));
     alone.poll_effect();
@@ -346,7 +346,7 @@ fn only_a_new_attribute_takes_the_dampening_of_an_update() {
 }
 
 #[test]
-fn the_dampening_of_an_attribute_that_is_not_there_cannot_be_changed() {
+fn cannot_change_the_dampening_of_a_missing_attribute() {
     let mut attributes = writer();
     let change = Update { dampening: Dampening::Set(5000), ..Update::new("n1", "a", Change::Keep) };
     attributes.handle(at(0), update(change));
@@ -360,7 +360,7 @@ fn the_dampening_of_an_attribute_that_is_not_there_cannot_be_changed() {
 }
 
 #[test]
-fn a_capacity_stays_one() {
+fn utilization_attribute_keeps_its_kind() {
     let mut attributes = writer();
     let capacity = Update { utilization: true, ..Update::set("n1", "cpu", "4") };
     attributes.handle(at(0), update(capacity));

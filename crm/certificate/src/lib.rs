@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_is_accepted_for_its_names_by_who_trusts_it() {
+    fn certificate_is_valid_for_its_names() {
         let now = 1_800_000_000;
         let made = make(&["node1".into(), "10.0.0.1".into(), "fd00::1".into()], now).unwrap();
         let text = pem("CERTIFICATE", &made.certificate);

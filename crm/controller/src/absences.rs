@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_records_what_is_new_to_it() {
+    fn member_records_only_new_outages() {
         let story = |node: &str, since_ms, back_ms| Absence {
             node: node.to_owned(),
             since_ms,

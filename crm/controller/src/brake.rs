@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_fails_each_time_that_it_is_back_is_left_alone() {
+    fn node_that_fails_after_each_rejoin_is_not_fenced_again() {
         let mut brake = Brake::default();
         assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
         assert_eq!(ask(&mut brake, 101, fence("a", 2, "s")), Verdict::Fence);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_that_is_tried_again_counts_once_and_is_not_taken_back() {
+    fn retried_fencing_counts_once_and_is_not_revoked() {
         let mut brake = Brake::default();
         for _ in 0..10 {
             assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_later_learns_of_it() {
+    fn joining_member_receives_the_fencing_records() {
         let (mut brake, mut other) = (Brake::default(), Brake::default());
         ask(&mut brake, 100, fence("a", 1, "r"));
         ask(&mut brake, 110, fence("b", 1, "r"));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn no_limit_means_none() {
+    fn zero_disables_the_limit() {
         let mut brake = Brake::default();
         let options = Options { fence_limit: 0, ..Options::default() };
         for incarnation in 0..20 {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn fencing_records_are_bounded() {
         let mut brake = Brake::default();
         for incarnation in 0..2000 {
             brake.note(at(incarnation), fence("a", incarnation, "r"), 0);

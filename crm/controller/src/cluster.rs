@@ -553,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_node_is_awaited_until_it_is_back_or_known_to_be_down_or_the_time_is_over() {
+    fn grace_period_ends_on_rejoin_power_off_or_timeout() {
         let ids = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
         let at = |s: u64| Instant(s * 1_000_000_000);
         let seen = |node| Seen { node: NodeId(node), down: node == 4 };
@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn the_absences_of_a_node_that_comes_and_goes_add_up() {
+    fn absences_of_a_flapping_node_accumulate() {
         let at = |s: u64| Instant(s * 1_000_000_000);
         let mut cluster = cluster();
         let mut awaited_until = |s, members: &[u32]| {
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_did_not_see_a_node_go_waits_for_it_as_well() {
+    fn grace_period_is_shared_with_joining_members() {
         let at = |s: u64| Instant(s * 1_000_000_000);
         let mut cluster = cluster();
         cluster.enter(at(50), view(&[1, 2], &[1]));
@@ -627,7 +627,7 @@ mod tests {
 
     /// No other partition has quorum, so nothing can be started elsewhere in the meantime.
     #[test]
-    fn without_quorum_a_node_that_only_votes_is_awaited_for_half_of_the_time_as_well() {
+    fn vote_only_node_gets_half_the_grace_period_without_quorum() {
         let (begin, half) = (Instant(0), Instant(1_500_000_000));
         for (down, quorate, until) in
             [(true, false, Some(half)), (true, true, None), (false, false, None)]
@@ -645,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_counts_until_somebody_may_have_met_the_node() {
+    fn fencing_confirmation_holds_until_the_node_may_have_rejoined() {
         let mut cluster = cluster();
         cluster.enter(Instant(0), view(&[1, 2], &[1, 2]));
         assert_eq!(cluster.note_fence(&fence("n3", None)), Some(NodeId(3)));

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_waits_for_further_news_about_as_long_as_it_takes_to_make() {
+    fn debounce_delay_follows_the_planning_time() {
         for (took, pause) in [(1, 50), (100, 200), (4000, 500)] {
             let mut connecting = Connecting::default();
             let took = Duration::from_millis(took);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_of_news_does_not_keep_the_plan_from_being_made() {
+    fn event_stream_does_not_starve_planning() {
         let mut connecting = Connecting::default();
         for n in 0..100 {
             connecting.heard(ms(n * 40), Duration::ZERO);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_awaited_from_a_remote_node_that_is_no_longer_connected() {
+    fn probes_on_a_disconnected_remote_node_are_not_awaited() {
         let mut connecting = Connecting::default();
         connecting.expect_probes("far", ["db", "web"].map(str::to_owned).into_iter());
         assert!(connecting.is_probing(|node| node == "far"));

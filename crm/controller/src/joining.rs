@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_named_ever_less_often_and_has_to_leave_at_the_limit() {
+    fn slow_member_is_logged_with_backoff_and_evicted_on_timeout() {
         let mut joining = Joining::new(Instant(0));
         let mut steps = Vec::new();
         for _ in 0..5 {

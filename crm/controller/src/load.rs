@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_limited_only_by_what_is_configured_and_not_by_the_load() {
+    fn connection_limit_ignores_the_load() {
         let busy = Some(Load { cores: 1, percent: 500, limit: None });
         assert_eq!(connections(busy, &Options::default()), Some(32));
         assert_eq!(connections(busy, &Options { node_actions: 3, ..Options::default() }), Some(3));

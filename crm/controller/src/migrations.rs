@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_may_have_arrived_unless_its_source_goes_on_with_the_migration() {
+    fn resource_may_have_arrived_unless_its_source_is_still_migrating() {
         assert!(begun().review(TARGET, &hello(1, true)).is_empty());
         assert_eq!(begun().review(TARGET, &hello(1, false)), ["db"], "it has ended unnoticed");
         assert_eq!(begun().review(TARGET, &hello(2, false)), ["db"], "its source has restarted");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_went_on_alone_causes_doubt_again_when_it_returns() {
+    fn rejoin_of_a_partitioned_source_causes_another_reprobe() {
         let mut migrations = begun();
         assert_eq!(migrations.review(TARGET, &BTreeMap::new()), ["db"], "its source is lost");
         assert_eq!(migrations.review(TARGET, &hello(1, true)), ["db"], "its source has returned");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_was_in_another_view_causes_doubt_though_it_was_never_missed() {
+    fn source_from_another_view_causes_a_reprobe_even_if_never_lost() {
         let mut migrations = begun();
         migrations.reported(SOURCE, &report("migrate_to", "m"));
         assert!(migrations.review(TARGET, &hello(1, false)).is_empty(), "the history says so");

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_change_is_planned_for_at_once_and_those_after_it_share_a_plan() {
+    fn first_change_is_planned_immediately_and_later_ones_are_debounced() {
         let mut pace = Pace::new();
         pace.want("a", Cause::Configuration);
         assert_eq!(pace.begin(ms(0)).as_deref(), Some("a"));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_does_not_wait_and_attributes_wait_less_than_the_configuration() {
+    fn events_are_not_debounced_and_attributes_less_than_configuration() {
         for (cause, wait) in [(Cause::Event, 0), (Cause::Attribute, 9)] {
             let mut pace = Pace::new();
             pace.want("a", Cause::Configuration);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_delay_what_follows_an_event_is_part_of_the_same_plan() {
+    fn transition_delay_batches_events_into_one_plan() {
         let mut pace = Pace::new();
         pace.set_delay(Duration::from_secs(2));
         pace.want("a node is lost", Cause::Event);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn another_delay_applies_to_the_plan_that_waits() {
+    fn changed_delay_applies_to_the_waiting_plan() {
         let mut pace = Pace::new();
         pace.set_delay(Duration::from_secs(3600));
         pace.want("a node is lost", Cause::Event);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_alone_do_not_keep_plans_from_being_carried_out_for_ever() {
+    fn configuration_changes_do_not_starve_execution() {
         let mut pace = Pace::new();
         let first = under_changes(&mut pace, 0, Cause::Configuration).expect("one is carried out");
         assert!((1000..1300).contains(&first), "{first}");

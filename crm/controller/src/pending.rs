@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_action_is_answered_by_what_is_under_way_and_others_wait() {
+    fn matching_action_adopts_the_in_flight_operation_and_others_wait() {
         let start = action(7, "start", "n1", false);
         let monitor = action(8, "monitor", "n1", false);
         let mut pending = under_way(&action(1, "start", "n1", false));
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_another_change_or_has_other_parameters_is_done_again() {
+    fn action_after_another_change_or_with_other_parameters_is_not_adopted() {
         let (stop, start) = (action(6, "stop", "n1", false), action(7, "start", "n1", false));
         let mut pending = under_way(&start);
         assert!(pending.adopt(&plan(&[(&stop, &[]), (&start, &[6])])).is_empty());
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_to_remote_nodes_are_counted_apart() {
+    fn remote_connections_are_counted_separately() {
         for (operation, connects) in [("start", true), ("monitor", true), ("stop", false)] {
             let mut connection = action(1, operation, "n1", false);
             let of = connection.resource.as_mut().map(Arc::make_mut).unwrap();
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_are_apart_but_for_promotions() {
+    fn instances_are_independent_except_for_promotions() {
         let pending = under_way(&action(1, "start", "n1", true));
         assert!(!pending.holds(&action(2, "start", "n2", true)));
         assert!(pending.holds(&action(3, "promote", "n1", true)));
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_does_not_leave_while_a_resource_is_on_its_way_there() {
+    fn shutdown_waits_for_an_inbound_migration() {
         let mut migration = action(1, "migrate_to", "n1", false);
         migration.attributes.push(("CRM_meta_migrate_source".into(), "n1".into()));
         migration.attributes.push(("CRM_meta_migrate_target".into(), "n2".into()));

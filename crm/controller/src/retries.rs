@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_at_once_each_time_is_tried_a_few_times_a_minute_at_most() {
+    fn backoff_limits_the_retry_rate() {
         let mut retries = Retries::default();
         let minute = tries(&mut retries, 60_000);
         assert!((8..=12).contains(&minute), "{minute}");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_try_comes_at_once_and_what_succeeds_is_forgotten() {
+    fn first_retry_is_immediate_and_success_resets_the_backoff() {
         let mut retries = Retries::default();
         assert_eq!(retries.ended(ms(0), &report("r", 0), false), None);
         assert!(!retries.waits(ms(0)));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unexpected_finding_has_a_probe_wait_but_is_not_called_a_failure() {
+    fn unexpected_probe_result_backs_off_without_being_logged_as_a_failure() {
         let mut retries = Retries::default();
         let mut probe = report("r", 0);
         probe.operation.action = "monitor".into();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn monitors_and_what_failed_long_ago_do_not_count() {
+    fn monitors_and_old_failures_cause_no_backoff() {
         let mut retries = Retries::default();
         for n in 0..5 {
             assert_eq!(retries.ended(ms(n), &report("r", 10), false), None);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn cleaning_up_has_it_tried_at_once() {
+    fn cleanup_resets_the_backoff() {
         for (node, resource) in [(None, Some("r")), (Some("a"), None), (None, None)] {
             let mut retries = Retries::default();
             for n in 0..5 {

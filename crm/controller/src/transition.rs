@@ -445,7 +445,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_cannot_go_is_named_with_what_it_waits_for() {
+    fn stuck_actions_are_listed_with_their_dependencies() {
         let synapses = vec![
             synapse(1, ActionKind::Resource, 0, &[]),
             synapse(2, ActionKind::Resource, 0, &[1, 7]),
@@ -496,7 +496,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn actions_go_after_their_inputs_and_by_priority() {
+    fn actions_run_after_their_inputs_and_by_priority() {
         use ActionKind::{Pseudo, Resource};
         let mut execution = execution(
             0,
@@ -519,7 +519,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_migration_counts_on_both_nodes_until_it_has_been_taken_over() {
+    fn migration_counts_on_both_nodes_until_migrate_from_ends() {
         fn limited<'a>(execution: &'a Execution, migrating: &[&'a str]) -> Vec<String> {
             execution.migration_limited(migrating.iter().copied())
         }
@@ -602,7 +602,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_failure_holds_back_what_waits_for_it() {
+    fn failure_blocks_dependent_actions() {
         use ActionKind::Resource;
         let mut execution =
             execution(0, vec![synapse(1, Resource, 0, &[]), synapse(2, Resource, 0, &[1])]);
@@ -615,7 +615,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_held_does_not_go_and_an_adopted_action_is_not_taken_again() {
+    fn held_and_adopted_actions_are_not_started() {
         use ActionKind::Resource;
         let all =
             (1..=3).map(|id| synapse(id, Resource, 0, &[])).chain([synapse(4, Resource, 0, &[1])]);
@@ -628,7 +628,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_held_by_something_else_is_not_over() {
+    fn transition_waiting_for_other_operations_is_not_over() {
         let two =
             [synapse(1, ActionKind::Resource, 0, &[]), synapse(2, ActionKind::Resource, 0, &[1])];
         let mut execution = execution(0, two.into());

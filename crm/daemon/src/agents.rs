@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_exit_reason_counts() {
+    fn last_exit_reason_wins() {
         assert_eq!(exit_reason("x\nocf-exit-reason:a\nocf-exit-reason:b c\ny\n"), "b c");
         assert_eq!(exit_reason("nothing"), "");
         let long = format!("ocf-exit-reason:{}", "x".repeat(100_000));
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_lead_out_of_the_agents_folder_are_refused() {
+    fn rejects_agent_names_with_path_traversal() {
         for (provider, name) in [("..", "Dummy"), (".", "x"), ("a/b", "x"), ("p", "../x")] {
             assert!(operation(provider, name).agent.flaw().is_some(), "{provider}:{name}");
         }
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_does_not_end_is_named_ever_less_often() {
+    async fn slow_operation_is_logged_with_backoff() {
         for (takes, expected) in [(4, vec![]), (45, vec![5_u64, 10, 20, 40])] {
             let mut told: Vec<u64> = Vec::new();
             let work = tokio::time::sleep(Duration::from_secs(takes));

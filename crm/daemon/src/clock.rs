@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_of_the_wall_clock_is_seen_and_its_drift_left_alone() {
+    fn wall_clock_step_is_detected_and_drift_is_ignored() {
         let mut clock = Clock::start();
         let hour = Duration::from_secs(3600);
         let ahead = clock.moved(wall() + hour).unwrap();

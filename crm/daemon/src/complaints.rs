@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_that_begins_with_another_one_is_hidden_as_a_whole() {
+    fn secret_with_another_secret_as_prefix_is_fully_masked() {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let params = [pair("passwd", "open"), pair("api_token", "open-sesame")];
         assert_eq!(masked(&secrets(&params, &params), "open-sesame, open"), "***, ***");

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_known_by_the_name_that_its_agent_gives_it() {
+    fn container_name_matches_its_agent() {
         let monitor = |params: &[(&str, &str)]| Operation {
             resource: "web-podman-0".to_owned(),
             action: "monitor".to_owned(),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_a_process_is_noticed() {
+    async fn process_exit_is_detected() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).unwrap();
         let watch = tokio::spawn(Life::Process(pid).has_ended());

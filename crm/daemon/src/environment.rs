@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_is_told_to_do_at_its_start_is_understood() {
+    fn parses_startup_settings() {
         let read = |text: &str| {
             let mut environment = Environment::default();
             environment.read(text);

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errands_are_done_in_order_and_what_does_not_fit_is_refused() {
+    fn jobs_run_in_order_and_a_full_queue_rejects_more() {
         let (sender, _receiver) = queue::channel();
         let errands = Errands::start(sender).unwrap();
         let (go, wait) = sync_channel::<()>(0);

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn names_that_are_none_and_missing_agents_are_refused() {
+    async fn rejects_invalid_names_and_missing_agents() {
         for (agent, expected) in [
             ("../bin/sh", "not a valid"),
             ("sh", "not a valid"),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_timeout_is_reported_with_the_last_words_of_the_agent() {
+    async fn timeout_error_includes_the_agents_last_output() {
         let killed =
             run_script("fence_x", "echo busy for sesame >&2; kill -9 $$", None).await.unwrap_err();
         let reason = timed_out("fence_x", 5, &killed).reason;

@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn whether_a_cib_can_be_written_is_found_out_without_touching_what_is_there() {
+    fn write_check_leaves_existing_files_untouched() {
         let folder = tempfile::tempdir().unwrap();
         let files = CibFiles::open(folder.path()).unwrap();
         let doc = cib_store::empty_cib();
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_saved_is_loaded() {
+    fn save_and_load_round_trip() {
         let dir = tempfile::tempdir().unwrap();
         let files = CibFiles::open(dir.path()).unwrap();
         assert_eq!(epoch(&files.load().unwrap()), "0");
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_of_another_cib_is_kept_and_named() {
+    fn journal_of_another_cib_is_backed_up_and_reported() {
         let dir = tempfile::tempdir().unwrap();
         let files = CibFiles::open(dir.path()).unwrap();
         changes(2).iter().for_each(|save| files.save(save).unwrap());
@@ -626,7 +626,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_operator_put_there_does_not_become_readable_to_others() {
+    fn operator_supplied_file_does_not_become_readable_to_others() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cib.xml");
@@ -641,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn links_that_the_folders_owner_puts_there_are_not_written_through() {
+    fn planted_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         let (victim, folder) = (dir.path().join("victim"), dir.path().join("cib"));
         let files = CibFiles::open(&folder).unwrap();
@@ -668,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_set_aside_and_a_backup_taken() {
+    fn corrupt_file_is_renamed_and_a_backup_is_loaded() {
         let dir = tempfile::tempdir().unwrap();
         let files = CibFiles::open(dir.path()).unwrap();
         save(&files, &cib(1)).unwrap();

@@ -150,13 +150,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_to_be_the_whole_machine_is_taken_for_it() {
+    fn unknown_pid_namespace_counts_as_a_container() {
         assert!(!is_within_host(Some(Path::new(HOST_NAMESPACE))));
         assert!(is_within_host(Some(Path::new("pid:[4026532000]"))) && is_within_host(None));
     }
 
     #[test]
-    fn a_host_ends_itself_as_configured() {
+    fn self_fence_action_follows_the_configuration() {
         let action = |text: &str| {
             let mut environment = Environment::default();
             environment.read(text);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_is_only_prepared_if_the_kernel_can_be_told_to() {
+    fn crash_is_prepared_only_if_sysrq_is_writable() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("trigger");
         assert!(trigger(&file, "c", || panic!("the watchdog is still needed")).is_err());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_hangs_does_not_keep_the_host_from_being_restarted() {
+    fn hung_disk_does_not_block_the_reset() {
         let (_never, hangs) = mpsc::channel::<()>();
         // Does not return if the limit has no effect.
         within(Duration::from_millis(1), move || _ = hangs.recv());

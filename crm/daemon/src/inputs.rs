@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_input_is_kept_packed_with_its_time_and_for_nobody_else() {
+    fn input_is_compressed_timestamped_and_private() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("pengine");
         let mut numbers = Numbers::read(&dir);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn links_that_the_folders_owner_puts_there_are_not_written_through() {
+    fn planted_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         let (victim, folder) = (dir.path().join("victim"), dir.path().join("pengine"));
         fs::write(&victim, "untouched").unwrap();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_series_starts_again_and_what_is_the_same_is_not_written_twice() {
+    fn series_wraps_and_identical_inputs_are_written_once() {
         let mut numbers = Numbers::read(Path::new("/nonexistent"));
         let mut file = |v, max| {
             let (path, new) = numbers.file(version(v), Series::Input, max)?;
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_taken_back_is_handed_out_again() {
+    fn released_number_is_reused() {
         let mut numbers = Numbers::read(Path::new("/nonexistent"));
         let mut file = |v| numbers.file(version(v), Series::Input, -1).unwrap();
         let (first, _) = file(1);

@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_does_not_begin_or_end_a_request_in_time_is_hung_up_on_in_words() {
+    async fn request_timeout_disconnects_the_client_with_an_error() {
         for (begin, sent) in [(Some(BEGIN_TIME), &[][..]), (None, &[9, 0][..])] {
             let (mut tool, daemon) = UnixStream::pair().unwrap();
             tool.write_all(sent).await.unwrap();
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_does_not_read_answers_is_hung_up_on() {
+    async fn client_that_does_not_read_is_disconnected() {
         let (_tool, daemon) = UnixStream::pair().unwrap();
         let (_reader, writer) = daemon.into_split();
         let (turns, waiting) = mpsc::channel(1);
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_read_by_a_tool_that_has_asked_already() {
+    async fn rejection_reaches_a_client_that_has_already_sent_a_request() {
         let (mut tool, daemon) = UnixStream::pair().unwrap();
         tool.write_all(&crm_ipc::encode(&Request::Info).unwrap()).await.unwrap();
         refuse(&daemon, exit::ERROR, "no".to_owned());
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn both_kinds_of_users_get_their_turn() {
+    async fn privileged_and_other_users_are_both_served() {
         let (desk, mut requests) = Desk::new("login");
         let ask = |sink: &mpsc::Sender<ClientRequest>, user: &str| {
             let who = Who { user: user.to_owned(), ..Who::default() };

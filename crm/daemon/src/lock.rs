@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_daemon_is_told_of_the_first_one_and_may_start_after_it() {
+    fn second_daemon_is_rejected_until_the_first_exits() {
         let dir = tempfile::tempdir().unwrap();
         let first = take(&options(dir.path())).unwrap();
         let error = take(&options(dir.path())).unwrap_err().to_string();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn one_with_the_same_state_but_another_socket_is_refused_as_well() {
+    fn daemon_with_the_same_state_directory_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let _first = take(&options(dir.path())).unwrap();
         let other = Options { run_dir: dir.path().join("other"), ..options(dir.path()) };

@@ -151,7 +151,7 @@ mod tests {
 
     /// An older CIB is upgraded first, as `crm_simulate` does.
     #[test]
-    fn a_cib_of_an_older_schema_is_planned_in_the_words_of_the_latest() {
+    fn cib_of_an_older_schema_is_upgraded_before_planning() {
         let starts = |managed: &str| {
             let xml = format!(
                 r#"<cib validate-with="pacemaker-2.10" admin_epoch="0" epoch="1" num_updates="0"
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_of_the_policy_engine_costs_a_plan_and_keeps_its_input() {
+    async fn policy_engine_panic_fails_the_plan_and_saves_its_input() {
         let planner = Planner::default();
         let failed = planner.plan(cib(), NOW, |_, _| panic!("a bug")).await.err().unwrap();
         assert!(failed.reason.contains("has a bug: a bug"), "{}", failed.reason);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn plans_that_do_not_end_are_given_up_and_only_so_many_are_left_behind() {
+    async fn hung_plans_are_abandoned_and_their_threads_are_bounded() {
         let planner = Planner::default();
         let (release, held) = std::sync::mpsc::channel::<()>();
         let held = Arc::new(std::sync::Mutex::new(held));

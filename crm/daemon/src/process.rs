@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_is_not_taken_for_the_daemon_by_the_service_manager() {
+    async fn child_does_not_inherit_the_service_manager_variables() {
         let (_kill, killed) = oneshot::channel();
         let mut command = shell("echo ${NOTIFY_SOCKET-none} ${WATCHDOG_USEC-none} $OTHER");
         command.env("NOTIFY_SOCKET", "/x").env("WATCHDOG_USEC", "9").env("OTHER", "y");
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_left_behind_does_not_hold_the_result_up() {
+    async fn background_child_does_not_delay_the_result() {
         let (_kill, killed) = oneshot::channel();
         let ended = run(shell("sleep 600 & echo $!"), Vec::new(), killed).await.unwrap();
         let pid: i32 = ended.stdout.trim().parse().unwrap();

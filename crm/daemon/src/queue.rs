@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ring_waits_while_too_much_waits_for_the_loop_and_no_longer() {
+    fn ring_blocks_only_while_the_queue_is_full() {
         let (sender, mut receiver) = channel();
         sender.send_message(message(BYTES_MAX));
         let (sent, is_sent) = std::sync::mpsc::channel();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_that_is_left_waits_for_no_room_and_all_others_are_heard() {
+    fn ignoring_the_ring_unblocks_it_and_keeps_other_events() {
         let (sender, mut receiver) = channel();
         sender.wake_for_disks();
         for _ in 1..WAITING_MAX {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_nobody_waits_for_room() {
+    fn closing_the_queue_unblocks_senders() {
         let (sender, mut receiver) = channel();
         for _ in 0..WAITING_MAX {
             sender.send_message(message(BYTES_MAX / WAITING_MAX));

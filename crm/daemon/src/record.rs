@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_files_are_put_aside_and_the_oldest_goes() {
+    fn full_files_are_rotated_and_the_oldest_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("systole");
         let mut record = Record { file_max: 100, ..Record::new(&dir) };
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_was_cut_off_takes_no_other_with_it() {
+    fn truncated_line_does_not_corrupt_other_entries() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("history.jsonl"), "{\"kind\":\"ga").unwrap();
         Record::new(dir.path()).append(&Entry::Gap { at_ms: 1, lost: 2 }).unwrap();

@@ -612,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_collected_but_no_tool_is_refused_for_that() {
+    fn corking_does_not_cause_client_rejections() {
         let mut ring = ring();
         ring.cork();
         ring.send(vec![0], Guarantee::Agreed).unwrap();

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_get_what_is_kept_for_their_resource() {
+    fn agents_receive_the_secrets_of_their_resource() {
         let dir = tempfile::tempdir().unwrap();
         let mut secrets = Secrets::new(dir.path());
         secrets.write(1, &change(Some("first"))).unwrap();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_root_can_read_them() {
+    fn secrets_are_readable_only_by_root() {
         let dir = tempfile::tempdir().unwrap();
         Secrets::new(dir.path()).write(1, &change(Some("x"))).unwrap();
         let mode = |name: &str| {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_to_those_who_were_away_replaces_only_what_is_older() {
+    fn fill_replaces_only_older_secrets() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = Secrets::new(dir.path());
         let place = Place::new("rsc", "password").unwrap();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_leaves_nothing() {
+    fn deleting_a_secret_leaves_no_files() {
         let dir = tempfile::tempdir().unwrap();
         let mut secrets = Secrets::new(dir.path());
         secrets.write(1, &change(Some("x"))).unwrap();

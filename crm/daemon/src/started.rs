@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_there_for_the_next_daemon_until_it_is_forgotten() {
+    fn records_survive_a_daemon_restart_until_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let open = || StartedFiles::open(folder.path().join("started"), None).unwrap();
         let (files, started) = open();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_an_earlier_start_of_the_host_are_dropped_and_damaged_ones_do_no_harm() {
+    fn records_of_an_earlier_boot_are_dropped_and_corrupt_ones_tolerated() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().to_owned();
         let (mut files, _) = StartedFiles::open(path.clone(), None).unwrap();

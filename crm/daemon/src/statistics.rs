@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn each_disk_is_there_with_its_state_and_its_times_if_they_are_known() {
+    fn disk_statistics_include_state_and_known_timeouts() {
         let timeouts = Timeouts { watchdog_s: 5, allocate_s: 2, loop_s: 1, msgwait_s: 10 };
         let all = [("/dev/vdc", true), ("/dev/vdd", false)];
         let expected = [
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_counted_by_limits() {
+    fn durations_are_counted_in_buckets() {
         let mut planning = Durations::default();
         [3, 10, 60_000].iter().for_each(|ms| planning.add(Duration::from_millis(*ms)));
         let all = text(planning.statistics());

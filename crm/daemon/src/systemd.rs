@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_stopped() {
+    fn missing_unit_counts_as_stopped() {
         assert_eq!(not_installed("stop", "gone".into()).code, code::OK);
         assert_eq!(not_installed("monitor", "gone".into()).status, Status::NotInstalled);
     }

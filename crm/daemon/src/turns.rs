@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn users_take_turns_however_much_one_asks() {
+    fn users_are_served_round_robin() {
         let mut turns = Turns::default();
         for id in 0..3 {
             turns.add("ann", id, "ann").unwrap();
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_is_refused_beyond_the_bound_and_nobody_else_is() {
+    fn queue_limit_is_per_user() {
         let mut turns = Turns::default();
         let taken = (0..1000).take_while(|id| turns.add("ann", *id, ()).is_ok()).count();
         assert_eq!(taken, WAITING_MAX);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_that_are_never_answered_hold_up_neither_root_nor_the_clusters_user() {
+    fn hung_queries_do_not_block_root_or_the_cluster_user() {
         let mut turns = Turns::default();
         for id in 0..10 {
             turns.add("ann", id, "ann").unwrap();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_whose_changes_are_not_done_yet_waits_and_others_go_on() {
+    fn in_flight_limit_delays_only_that_user() {
         let mut turns = Turns::default();
         for id in 0..10 {
             turns.add("ann", id, "ann").unwrap();

@@ -380,7 +380,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disks_go_with_a_watchdog_unless_that_is_declined() {
+    fn disks_require_a_watchdog_unless_it_is_disabled() {
         let mut environment = Environment::default();
         assert_eq!(Device::path(&environment, false), None);
         assert_eq!(Device::path(&environment, true), Some("/dev/watchdog"));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_sbd_count_if_it_is_enabled_and_a_watchdog_in_corosync_conf_always() {
+    fn sbd_settings_apply_if_enabled_and_corosync_watchdog_always() {
         let settled = |has_sbd, device: Option<&str>, timeout_s| {
             let mut environment = Environment::default();
             environment.read(
@@ -428,7 +428,7 @@ mod tests {
 
     /// Without a crash kernel, the host hangs after a crash.
     #[test]
-    fn a_crash_dump_is_not_cut_off_and_a_host_without_one_is_restarted() {
+    fn watchdog_is_disarmed_for_a_crash_only_with_a_crash_kernel() {
         let folder = tempfile::tempdir().unwrap();
         let (device, loaded) = (folder.path().join("watchdog"), folder.path().join("loaded"));
         for (text, disarmed) in [(None, false), (Some("0\n"), false), (Some("1\n"), true)] {
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watchdog_that_is_not_fed_keeps_only_what_is_left_of_its_timeout() {
+    fn unfed_watchdog_is_shortened_to_the_remaining_timeout() {
         let left = |unfed_ms| seconds_left(Duration::from_secs(5), Duration::from_millis(unfed_ms));
         assert_eq!([0, 900, 3900].map(left), [Some(5), Some(4), Some(1)]);
         assert_eq!([4100, 9000].map(left), [None, None], "it must not be fed again");

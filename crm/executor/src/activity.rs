@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_stop_of_what_never_ran_here_is_a_success_with_a_reason() {
+    fn refused_stop_of_a_never_started_resource_succeeds_with_a_reason() {
         for refusal in refusals() {
             for before in [None, Some(Outcome::done(7)), Some(refusal.clone())] {
                 let before = before.map(|outcome| ("monitor", outcome));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_that_is_refused_by_an_agent_that_vanished_while_the_resource_ran_has_failed() {
+    fn refused_stop_fails_if_the_agent_vanished_while_running() {
         let ways_to_run: [&[(&str, Outcome)]; 6] = [
             &[("start", Outcome::done(0))],
             &[("monitor", Outcome::done(0))],
@@ -171,13 +171,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_stop_of_what_an_earlier_daemon_left_running_has_failed() {
+    fn refused_stop_fails_if_an_earlier_daemon_started_the_resource() {
         let mut activity = Activity::new(["r".to_owned()].into_iter());
         assert_eq!(activity.ended(&op("stop"), missing()).status, Status::NotInstalled);
     }
 
     #[test]
-    fn what_was_stopped_or_found_gone_is_no_longer_known_as_active() {
+    fn stop_or_not_running_result_clears_the_active_state() {
         for end in [("stop", Outcome::done(0)), ("monitor", Outcome::done(7))] {
             let calls = [("start", Outcome::done(0)), end, ("stop", Outcome::done(6))];
             assert_eq!(last(&calls).code, code::OK);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_that_fails_otherwise_has_failed() {
+    fn other_stop_failures_are_reported_unchanged() {
         for outcome in [Outcome::done(1), Outcome::broken(Status::Error, 5, "signal 11")] {
             let reported = last(&[("monitor", Outcome::done(7)), ("stop", outcome.clone())]);
             assert_eq!(reported, outcome);

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_to_no_file_or_out_of_the_folder_cannot_be_an_agent() {
+    fn rejects_invalid_agent_names_and_path_traversal() {
         for spec in [
             "ocf:heartbeat:ip=10.77.99.1/16",
             "ocf:heartbeat:ip=x",

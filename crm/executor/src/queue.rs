@@ -508,7 +508,7 @@ mod tests {
     /// A mount that hangs in the kernel may succeed once its disk is back. The resource must not be
     /// started elsewhere by then, so its stop fails and the node is fenced.
     #[test]
-    fn no_stop_succeeds_while_a_start_could_not_be_ended() {
+    fn stop_fails_while_an_unkillable_start_is_running() {
         let mut executor = Executor::default();
         let stops = |executor: &mut Executor, now: u64, run: u64| {
             executor.handle(at(now), Input::Execute(op("a", "stop", 0)));
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn no_monitor_looks_for_what_is_being_migrated_away() {
+    fn migration_cancels_monitors() {
         let mut executor = Executor::new(BTreeMap::new());
         executor.handle(at(0), Input::Execute(op("a", "monitor", 100)));
         executor.handle(at(5), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
@@ -590,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delayed_monitor_holds_up_nothing() {
+    fn delayed_monitor_does_not_block_the_queue() {
         let mut executor = Executor::new(BTreeMap::new());
         let delayed = Operation { start_delay_ms: 60_000, ..op("a", "monitor", 100) };
         executor.handle(at(0), Input::Execute(delayed));
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_over_its_time_is_killed_and_reported_once() {
+    fn timed_out_run_is_killed_and_reported_once() {
         let mut executor = Executor::new(BTreeMap::new());
         executor.handle(at(0), Input::Execute(op("a", "start", 0)));
         drain(&mut executor);
@@ -623,7 +623,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_cannot_be_killed_does_not_block_for_ever() {
+    fn unkillable_run_is_abandoned() {
         let mut executor = Executor::new(BTreeMap::new());
         executor.handle(at(0), Input::Execute(op("a", "stop", 0)));
         drain(&mut executor);
@@ -670,7 +670,7 @@ mod tests {
     }
 
     #[test]
-    fn a_monitor_that_ends_before_its_first_result_is_reported_all_the_same() {
+    fn monitor_cancelled_before_its_first_result_is_still_reported() {
         let forget = || Input::Forget { resource: "a".into() };
         let again = || Input::Execute(op("a", "monitor", 100));
         let stop = || Input::Execute(op("a", "stop", 0));

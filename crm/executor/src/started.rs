@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_says_with_which_parameters_a_probe_was_made() {
+    fn probe_report_includes_the_parameters_used() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         rig.run(op("monitor", Some("2")), 0);
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_member_has_started_is_known_from_the_result_if_an_order_was_refused() {
+    fn start_result_corrects_the_record_of_a_rejected_request() {
         let mut known = Started::default();
         known.ordered(&op("start", Some("1")));
         let start = op("start", Some("2"));
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_started_is_known_to_the_next_daemon_on_the_same_host() {
+    fn start_parameters_survive_a_daemon_restart() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         let mut next = Rig::new(rig.kept);
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_is_kept_before_its_agent_is_called_and_until_a_stop_has_succeeded() {
+    fn start_parameters_are_persisted_from_before_start_until_stopped() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 1);
         rig.run(op("stop", Some("2")), 1);
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_any_more_may_be_started_with_other_parameters() {
+    fn inactive_resource_may_start_with_other_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         rig.run(op("monitor", Some("2")), code::NOT_RUNNING);
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_with_other_parameters_is_not_started() {
+    fn start_is_rejected_while_running_with_other_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         rig.run(op("start", Some("1")), 0);
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_migration_arrives_with_its_own_parameters_whatever_an_earlier_one_announced() {
+    fn migration_replaces_the_parameters_of_an_earlier_inbound_migration() {
         let mut rig = Rig::new(BTreeMap::new());
         for at in ["1", "2"] {
             rig.executor.handle(Instant(0), Input::Expect(op("migrate_to", Some(at))));
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_with_other_parameters_is_not_migrated() {
+    fn migration_is_rejected_while_running_with_other_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         rig.run(op("migrate_to", Some("2")), 0);
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_that_succeeds_changes_what_a_stop_gets() {
+    fn successful_reload_updates_the_stop_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.run(op("start", Some("1")), 0);
         rig.run(op("reload-agent", Some("2")), 1);
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_arrive_by_a_migration_is_looked_for_with_the_parameters_of_its_source() {
+    fn inbound_migration_is_probed_with_the_source_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.input(Input::Expect(op("migrate_to", Some("1"))), 0);
         rig.run(op("monitor", Some("2")), code::NOT_RUNNING);
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn what_arrives_after_a_stop_is_stopped_with_the_parameters_of_its_source_as_well() {
+    fn resource_arriving_after_a_stop_is_stopped_with_the_source_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.input(Input::Expect(op("migrate_to", Some("1"))), 0);
         rig.run(op("stop", Some("1")), 0);
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_daemon_still_expects_what_a_migration_may_bring() {
+    fn inbound_migration_survives_a_daemon_restart() {
         let mut rig = Rig::new(BTreeMap::new());
         rig.input(Input::Expect(op("migrate_to", Some("1"))), 0);
         let mut rig = Rig::new(rig.kept);
@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_device_is_used_as_it_is_configured_now() {
+    fn fence_device_uses_its_current_parameters() {
         let mut rig = Rig::new(BTreeMap::new());
         for (action, ip) in [("start", "1"), ("monitor", "2"), ("start", "3")] {
             let mut operation = op(action, Some(ip));

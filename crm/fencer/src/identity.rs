@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn placeholders_and_other_text_identify_nothing() {
+    fn placeholders_and_invalid_uuids_are_ignored() {
         for text in [
             "",
             "N/A",

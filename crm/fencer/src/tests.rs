@@ -207,7 +207,7 @@ fn the_host_map_names_the_port_and_all_members_keep_the_history() {
 }
 
 #[test]
-fn a_failure_is_retried_here_and_then_by_the_others_and_ends_in_words() {
+fn failure_is_retried_locally_then_by_peers_and_reported() {
     let config =
         config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3 ip=x")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
@@ -220,7 +220,7 @@ fn a_failure_is_retried_here_and_then_by_the_others_and_ends_in_words() {
 }
 
 #[test]
-fn a_missing_node_is_off_if_the_devices_of_a_level_say_so() {
+fn missing_node_is_off_if_all_devices_of_a_level_report_off() {
     let devices: String = ["a", "b", "c"]
         .map(|id| {
             device(id, &format!("ip={id} pcmk_host_list={}", if id == "c" { "n1" } else { "n3" }))
@@ -247,7 +247,7 @@ fn a_missing_node_is_off_if_the_devices_of_a_level_say_so() {
 }
 
 #[test]
-fn nobody_cuts_his_own_power() {
+fn node_never_powers_itself_off() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n1")));
     let mut bench = Bench::new(&["n1"], &config);
     bench.request("n1", "reboot");
@@ -266,7 +266,7 @@ fn nobody_cuts_his_own_power() {
 }
 
 #[test]
-fn without_a_device_it_fails_at_once_and_says_what_to_do() {
+fn fails_immediately_with_a_hint_without_a_device() {
     let mut bench = Bench::new(&["n1", "n2"], &config(""));
     bench.request("n3", "reboot");
     bench.settle(|_, _| unreachable!("there is no agent to run"));
@@ -291,7 +291,7 @@ fn two_devices_of_a_level_are_both_off_before_one_is_on() {
 }
 
 #[test]
-fn a_device_that_has_to_be_asked_is_asked_once() {
+fn dynamic_host_list_is_queried_once() {
     let config = config(&format!("<resources>{}</resources>", device("d", "ip=x")));
     let mut bench = Bench::new(&["n1"], &config);
     for _ in 0..2 {
@@ -322,7 +322,7 @@ fn a_device_that_was_removed_while_an_operation_waited_is_not_asked() {
 }
 
 #[test]
-fn extreme_numbers_of_a_device_are_bounded() {
+fn extreme_device_parameters_are_clamped() {
     let params = "pcmk_host_list=n3 priority=-2147483648 pcmk_off_retries=4294967295";
     let resources = device("a", params) + &device("b", "pcmk_host_list=n3");
     let config = config(&format!("<resources>{resources}</resources>"));
@@ -360,7 +360,7 @@ fn a_requested_delay_is_added_once_to_that_of_the_first_device() {
 }
 
 #[test]
-fn a_person_can_vouch_for_a_node() {
+fn operator_can_confirm_fencing() {
     let mut bench = Bench::new(&["n1"], &config(""));
     let incarnation = Some(Incarnation(3));
     let confirm = Input::Confirm { target: "n3".into(), incarnation, client: "root".into() };

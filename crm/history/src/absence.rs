@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_story_is_a_sentence() {
+    fn outage_is_formatted_as_a_sentence() {
         let mut absence = Absence { node: "n3".to_owned(), since_ms: 10_000, ..Absence::default() };
         assert_eq!(absence.to_string(), "n3 went missing; it is not back yet");
         absence.given_up =

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_knows_the_way_back() {
+    fn change_has_a_reverse_patch() {
         let old = Doc::parse(CIB).unwrap();
         for (from, to) in [
             ("<crm_config/>", "<crm_config><cluster_property_set id=\"o\"/></crm_config>"),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_several_changes_knows_the_way_back() {
+    fn consecutive_changes_each_have_a_reverse_patch() {
         let states = [Doc::parse(CIB).unwrap(), doc("\"y\"", "\"z\""), doc("<crm_config/>", "")];
         let mut recorder = Recorder::new(&states[0]);
         for pair in states.windows(2) {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn status_and_versions_are_not_part_of_it() {
+    fn status_and_versions_are_not_recorded() {
         let old = Doc::parse(CIB).unwrap();
         let new = doc("<node_state id=\"1\"/>", "<node_state id=\"2\"/>");
         let change = one_change(Recorder::new(&old).record(1, changed(&old, &new)));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_gap_it_goes_on_with_the_next_whole_configuration() {
+    fn recording_resumes_after_a_gap_with_the_next_full_configuration() {
         let old = Doc::parse(CIB).unwrap();
         let new = doc("type=\"y\"", "type=\"z\"");
         let mut recorder = Recorder::new(&old);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transition_is_told_when_it_ends_with_its_results() {
+    fn transition_is_recorded_with_its_results_when_it_ends() {
         let mut recorder = Recorder::new(&Doc::parse(CIB).unwrap());
         let id = |number| TransitionId { number, dc: "abcdef".into() };
         let begun = |number| Fact::Note {
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_read_as_written() {
+    fn entries_round_trip() {
         let old = Doc::parse(CIB).unwrap();
         let new = doc("type=\"y\"", "type=\"z\"");
         for entry in Recorder::new(&old).record(1, changed(&old, &new)) {

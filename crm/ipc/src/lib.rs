@@ -308,21 +308,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_read_as_written() {
+    fn frames_round_trip() {
         let frame = encode(&Request::Info).unwrap();
         assert_eq!(u32::from_le_bytes(frame[..4].try_into().unwrap()) as usize, frame.len() - 4);
         assert_eq!(decode::<Request>(&frame[4..]).unwrap(), Request::Info);
     }
 
     #[test]
-    fn nonsense_is_an_error() {
+    fn rejects_malformed_frames() {
         assert!(decode::<Request>(&[]).is_err());
         assert!(decode::<Request>(&[PROTOCOL.lowest]).is_err());
         assert!(decode::<Request>(&[PROTOCOL.lowest, PROTOCOL.highest, 255, 255]).is_err());
     }
 
     #[test]
-    fn neighbouring_releases_understand_each_other_and_others_say_what_to_do() {
+    fn adjacent_releases_interoperate_and_others_get_a_hint() {
         let highest = PROTOCOL.highest;
         let info = &encode(&Request::Info).unwrap()[6..];
         let from = |lowest, highest, message: &[u8]| {
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_an_earlier_release_is_refused_and_not_taken_for_another_one() {
+    fn request_of_an_earlier_release_is_rejected_not_misparsed() {
         // In the old format the second byte is the request, which must not be read as a version.
         for body in [&[2, PROTOCOL.highest][..], &[2, PROTOCOL.highest, 0], &[2, 255, 0, 0]] {
             let refused = decode::<Request>(body).unwrap_err();
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_does_not_answer_is_given_up_on_in_words() {
+    fn unresponsive_daemon_causes_a_timeout_error() {
         let (mut client, _daemon) = connected();
         assert_eq!(client.patience, Some(ANSWER_TIME));
         client.wait_for(Some(Duration::from_millis(1))).unwrap();
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_may_take_as_long_as_its_agents_and_events_as_long_as_they_like() {
+    fn fencing_timeout_covers_its_agents_and_events_have_none() {
         let fence = Request::Fence {
             target: "n".into(),
             action: "off".into(),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_to_who_was_hung_up_on_before_asking() {
+    fn rejection_is_received_after_the_daemon_disconnects() {
         let (mut client, mut daemon) = connected();
         let no = Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason: "no".to_owned() };
         daemon.write_all(&encode(&no).unwrap()).unwrap();

@@ -188,7 +188,7 @@ mod tests {
     /// Missing or invalid options get the default from the options table, which is also the controller's
     /// initial value.
     #[test]
-    fn the_controller_obeys_the_options_that_plans_are_made_with() {
+    fn controller_uses_the_same_options_as_the_scheduler() {
         let read = |sets: &str, at: i64| {
             let xml = format!(
                 "<cib><configuration><crm_config>{sets}</crm_config></configuration></cib>"

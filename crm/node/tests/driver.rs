@@ -76,14 +76,14 @@ impl Driver for Unable {
 }
 
 #[test]
-fn a_message_that_the_ring_has_no_room_for_ends_the_node() {
+fn ring_overflow_is_fatal() {
     let effect = Effect::Send { bytes: vec![1], guarantee: Guarantee::Agreed };
     let input = carry_out(effect, &mut Unable::default());
     assert!(matches!(input, Some(Input::Fail { reason }) if reason == "no room"));
 }
 
 #[test]
-fn an_agent_is_not_called_if_what_it_is_given_cannot_be_kept() {
+fn agent_is_not_called_if_start_parameters_cannot_be_stored() {
     let agent = Agent { class: "ocf".into(), provider: None, name: "Ip".into() };
     let operation = Operation {
         resource: "vip".into(),
@@ -105,7 +105,7 @@ fn an_agent_is_not_called_if_what_it_is_given_cannot_be_kept() {
 }
 
 #[test]
-fn whoever_changes_a_secret_hears_that_it_is_not_kept() {
+fn failure_to_store_a_secret_is_reported_to_the_requester() {
     let place = Place::new("vip", "password").expect("plain names");
     let change = Change { place, value: None };
     let errand = SecretErrand::Keep { asker: NodeId(2), number: 7, at_ms: 1, change };

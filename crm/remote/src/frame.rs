@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_what_pacemaker_sends() {
+    fn frame_matches_pacemakers_format() {
         let expected = [
             &[0xbd, 0xdb, 0xda, 0xba, 1, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0][..],
             &[0, 0, 0, 0, 0, 0, 0, 0, 45, 0, 0, 0, 40, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0],
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_frame_is_refused_at_once() {
+    fn invalid_frame_is_rejected_immediately() {
         let refused = |bytes: &[u8]| {
             let mut reader = Reader::new(1000);
             reader.receive(bytes);

@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_is_read_as_it_was_written_and_lasts_a_week_at_most() {
+    fn hold_round_trips_and_is_limited_to_a_week() {
         let now = Time { seconds: 1_700_000_000, offset: 3600 };
         let hold = Hold {
             resource: "db".to_owned(),

@@ -40,7 +40,7 @@ fn too_few(resource: &str, left: usize, min: usize, may_pass: bool) -> [Objectio
 const STANDBY: (&str, &str) = ("node a\n", "node a standby\n");
 
 #[test]
-fn enough_instances_go_on_running() {
+fn minimum_number_of_instances_keeps_running() {
     assert_eq!(against(WEB, STANDBY), []);
     let one_is_down = WEB.replace("running web c\n", "");
     assert_eq!(against(&one_is_down, STANDBY), too_few("webs", 1, 2, true));
@@ -55,14 +55,14 @@ fn enough_instances_go_on_running() {
 }
 
 #[test]
-fn changes_that_are_under_way_count_as_well() {
+fn in_flight_changes_are_counted() {
     let next = WEB.replace("node b\n", "node b standby\n");
     assert_eq!(against(&next, STANDBY), too_few("webs", 1, 2, true));
     assert_eq!(against(&next, ("node c\n", "node c\n")), [], "nothing else is interrupted");
 }
 
 #[test]
-fn whatever_stops_a_resource_is_judged_once_for_all_of_it() {
+fn any_change_that_stops_a_resource_yields_one_objection() {
     let site = "node a\nnode b\nprimitive db\nprimitive vip\n\
                 group site disruption-min-running=1 db vip\nrunning db a\nrunning vip a\n";
     assert_eq!(against(site, STANDBY), too_few("site", 0, 1, false));
@@ -98,7 +98,7 @@ fn the_containers_of_a_bundle_are_its_instances() {
 }
 
 #[test]
-fn what_is_held_on_a_node_is_not_interrupted_there() {
+fn held_resource_is_not_interrupted_on_its_node() {
     let told = |before: &str, change| -> Vec<String> {
         against(before, change).iter().map(ToString::to_string).collect()
     };
@@ -110,7 +110,7 @@ fn what_is_held_on_a_node_is_not_interrupted_there() {
 }
 
 #[test]
-fn a_hold_neither_delays_recovery_nor_stops_what_has_begun() {
+fn hold_affects_neither_recovery_nor_in_flight_actions() {
     let failed = format!("{DB}failed db a monitor 1\n");
     assert_eq!(against(&failed, STANDBY), []);
     let kept = format!("{failed}option maintenance-mode=true\n");
@@ -121,7 +121,7 @@ fn a_hold_neither_delays_recovery_nor_stops_what_has_begun() {
 }
 
 #[test]
-fn an_attribute_that_looks_like_a_hold_and_is_none_is_reported() {
+fn invalid_hold_attribute_is_reported() {
     let wrong = "node a\nprimitive db\nattr a hold-db=true\nattr a hold-updates=true\n";
     let found = disruption::unreadable(&overview(model(wrong), now()), now());
     assert_eq!(found.len(), 1, "{found:?}");

@@ -37,7 +37,7 @@ fn answer(input: &str) -> String {
 }
 
 #[test]
-fn explanations_are_as_written_down() {
+fn explanations_match_the_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/explain");
     let entries = std::fs::read_dir(&folder).expect("there are explanations");
     let mut files: Vec<PathBuf> =

@@ -66,7 +66,7 @@ fn has(actions: &[String], action: &str) -> bool {
 }
 
 #[test]
-fn what_is_inside_of_a_clone_is_kept_from_all_in_its_set() {
+fn clone_member_in_a_set_avoids_all_other_members() {
     let prefers = "<rsc_location id=\"l\" rsc=\"B\" node=\"n1\" score=\"200\"/>";
     let apart = |members: &[&str]| {
         let set = set(members);
@@ -83,7 +83,7 @@ fn what_is_inside_of_a_clone_is_kept_from_all_in_its_set() {
 }
 
 #[test]
-fn a_name_that_means_nothing_ends_its_set() {
+fn unknown_id_truncates_its_set() {
     let prefers = "<rsc_location id=\"l\" rsc=\"B\" node=\"n2\" score=\"200\"/>\
                    <rsc_location id=\"k\" rsc=\"C\" node=\"n1\" score=\"100\"/>";
     let together = |members: &[&str]| {
@@ -100,7 +100,7 @@ fn a_name_that_means_nothing_ends_its_set() {
 }
 
 #[test]
-fn what_was_recorded_of_another_agent_is_deleted_even_where_nothing_runs() {
+fn history_of_another_agent_is_deleted_even_if_inactive() {
     let deletes = |resource: &str| {
         let (actions, _) = plan(resource, "", ("A", "stop"));
         has(&actions, "A_delete_0 on n1")
@@ -110,7 +110,7 @@ fn what_was_recorded_of_another_agent_is_deleted_even_where_nothing_runs() {
 }
 
 #[test]
-fn what_is_promoted_and_unmanaged_may_have_company_where_it_should_not_be() {
+fn dependent_follows_an_unmanaged_promoted_instance_on_a_banned_node() {
     let resources = [clone("P", "is-managed", "false"), primitive("B")].concat();
     let constraints = "<rsc_location id=\"l\" rsc=\"P-clone\" node=\"n1\" score=\"-INFINITY\"/>\
         <rsc_colocation id=\"c\" score=\"INFINITY\" rsc=\"B\" with-rsc=\"P-clone\" \

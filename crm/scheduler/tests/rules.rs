@@ -52,7 +52,7 @@ fn cluster(input: &str) -> String {
 }
 
 #[test]
-fn the_rules_are_kept() {
+fn rule_files_meet_their_expectations() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules");
     let mut all = Vec::new();
     files(&folder, &mut all);
@@ -90,7 +90,7 @@ fn the_rules_are_kept() {
 
 /// The graph exposes the dependencies of an omitted pseudo-action to the controller.
 #[test]
-fn a_marker_that_is_missing_says_what_it_waits_for() {
+fn omitted_pseudo_action_lists_its_dependencies() {
     let cib = small::cib(
         "node a\nnode b lost\nnode c lost\nno-quorum\nfencing\nprimitive db\nprimitive web\n\
          group site web\nrunning db a\nrunning web b\norder db-first db site",

@@ -55,7 +55,7 @@ fn same_input_gives_same_bytes() {
 }
 
 #[test]
-fn something_is_planned() {
+fn plan_is_not_empty() {
     let doc = Arc::new(rich());
     let plan = schedule(&doc, Time::from_epoch(1_700_000_000), PlanFlags::default(), 7);
     assert_eq!(plan.transition.id, 7);
@@ -63,7 +63,7 @@ fn something_is_planned() {
 }
 
 #[test]
-fn damaged_states_are_planned_for() {
+fn corrupt_states_still_produce_a_plan() {
     let values = [
         "",
         "-1",

@@ -7,7 +7,7 @@ use cib_model::{Time, Trouble};
 use crm_scheduler::overview::troubles;
 
 #[test]
-fn what_needs_a_person_is_found() {
+fn finds_problems_that_need_an_operator() {
     let found = |cluster: &str| {
         let found = troubles(&small::cib(cluster).into(), Time::from_epoch(small::NOW));
         found.into_iter().collect::<Vec<_>>()

@@ -78,7 +78,7 @@ fn comes_after(plan: &[(String, Vec<String>)], then: &str, first: &str) -> bool 
 }
 
 #[test]
-fn what_comes_after_a_group_waits_for_the_start_of_its_last_member() {
+fn group_dependent_waits_for_the_start_of_the_last_member() {
     let resources = "<group id=\"g\"><primitive id=\"a\" class=\"ocf\" provider=\"x\" \
          type=\"y\"/><primitive id=\"b\" class=\"ocf\" provider=\"x\" type=\"y\"/></group>\
          <primitive id=\"c\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
@@ -89,7 +89,7 @@ fn what_comes_after_a_group_waits_for_the_start_of_its_last_member() {
 }
 
 #[test]
-fn what_comes_after_a_clone_waits_for_the_start_of_its_instances() {
+fn clone_dependent_waits_for_the_start_of_the_instances() {
     let resources = "<clone id=\"k\"><primitive id=\"a\" class=\"ocf\" provider=\"x\" \
          type=\"y\"/></clone><primitive id=\"c\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
     let order = "<rsc_order id=\"o1\" first=\"k\" then=\"c\"/>";
@@ -100,7 +100,7 @@ fn what_comes_after_a_clone_waits_for_the_start_of_its_instances() {
 /// An agent may change the configuration during a promotion, which aborts the plan. The promotion may end
 /// before the next plan is made.
 #[test]
-fn instances_are_told_of_a_promotion_that_an_earlier_plan_has_begun() {
+fn instances_are_notified_of_a_promotion_from_an_earlier_plan() {
     let resources = "<clone id=\"k\"><meta_attributes id=\"m\"><nvpair id=\"m1\" \
          name=\"promotable\" value=\"true\"/><nvpair id=\"m2\" name=\"notify\" value=\"true\"/>\
          </meta_attributes><primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/></clone>";
@@ -148,7 +148,7 @@ fn migrated(stop: &str) -> String {
 }
 
 #[test]
-fn what_has_migrated_goes_on_while_its_source_is_being_stopped() {
+fn migrated_resource_keeps_running_while_its_source_stops() {
     let stop = "<lrm_rsc_op id=\"a_stop_0\" operation_key=\"a_stop_0\" operation=\"stop\" \
          crm_feature_set=\"3.20.5\" transition-key=\"2:7:0:dc\" \
          transition-magic=\"-1:193;2:7:0:dc\" call-id=\"-1\" rc-code=\"193\" op-status=\"-1\" \
@@ -165,7 +165,7 @@ fn what_has_migrated_goes_on_while_its_source_is_being_stopped() {
 }
 
 #[test]
-fn a_frozen_partition_does_not_start_what_has_migrated_to_a_lost_node() {
+fn frozen_partition_does_not_start_a_resource_migrated_to_a_lost_node() {
     let resources = "<primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\">\
          <meta_attributes id=\"m\"><nvpair id=\"m1\" name=\"allow-migrate\" value=\"true\"/>\
          </meta_attributes></primitive>\
@@ -186,7 +186,7 @@ fn a_frozen_partition_does_not_start_what_has_migrated_to_a_lost_node() {
 
 /// Operations on a running resource get its start parameters, so it would be promoted and demoted in a loop.
 #[test]
-fn a_restart_for_new_parameters_goes_on_after_the_demotion() {
+fn restart_for_new_parameters_continues_after_the_demotion() {
     let resource = |parameters: &str| {
         format!(
             "<clone id=\"c\"><meta_attributes id=\"m\"><nvpair id=\"m1\" name=\"promotable\" \
@@ -207,7 +207,7 @@ fn a_restart_for_new_parameters_goes_on_after_the_demotion() {
 /// The target may never have received the stop, and only the source's history records that the resource is
 /// there.
 #[test]
-fn what_has_arrived_runs_until_it_has_been_stopped() {
+fn migrated_resource_counts_as_running_until_stopped() {
     let resource = "<primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
     let op = |name: &str, (status, code): (i32, i32), call: i32, more: &str| {
         format!(
@@ -239,7 +239,7 @@ fn what_has_arrived_runs_until_it_has_been_stopped() {
 }
 
 #[test]
-fn a_very_large_limit_holds_nothing_up() {
+fn very_large_limit_blocks_nothing() {
     let limits = |value: &str| {
         let set = format!("node a\noption migration-limit={value}\noption batch-limit={value}");
         let (doc, now) = (small::cib(&set).into(), Time::from_epoch(small::NOW));
@@ -280,7 +280,7 @@ fn a_remote_node_is_connected_elsewhere_only_after_the_fence_of_the_former_membe
 /// A node's daemon may have restarted, or a remote node may have been reconnected by another member. On nodes
 /// where no instance starts, there is no start for the promotion to wait for.
 #[test]
-fn nobody_is_promoted_before_it_is_known_who_else_is() {
+fn promotion_waits_for_probes_on_all_nodes() {
     let clone = "primitive db\nclone dbs db promotable=true\nrunning db a\nattr a master-db=10";
     let far = "fencing\nagent far ocf:pacemaker:remote\nprimitive far\nalways far standby=on";
     let member = running(&format!("node a\nnode b standby\n{clone}\nunknown db b"));
@@ -358,7 +358,7 @@ fn only_cluster_nodes_run_fence_devices() {
 }
 
 #[test]
-fn a_guest_node_is_reached_as_the_options_of_its_machine_say() {
+fn guest_connection_uses_the_options_of_its_machine() {
     let cib = small::cib(
         "node a\nnode inner guest\nprimitive vm remote-node=inner remote-addr=192.0.2.8 \
          remote-port=3122 remote-connect-timeout=45s",
@@ -385,7 +385,7 @@ fn the_connection_to_a_guest_node_migrates_with_its_machine_if_that_is_allowed()
 
 /// The guest's machine may still be up: the daemon on its host has just restarted.
 #[test]
-fn a_guest_node_is_not_given_up_before_its_machine_was_looked_for() {
+fn guest_node_is_not_assumed_down_before_its_machine_is_probed() {
     let plan = running(
         "node a\nnode b\nnode inner guest\nfencing\nprimitive vm remote-node=inner\n\
          primitive db\nrunning db inner\nunknown vm a",
@@ -425,7 +425,7 @@ fn a_guest_node_that_only_lacks_its_connection_is_left_running() {
 /// Without quorum an interrupted migration cannot be completed, and the resource must stop on both nodes: on
 /// the target first, because only the source's history records that it is there.
 #[test]
-fn a_migration_that_cannot_go_on_without_quorum_is_stopped_on_both_nodes() {
+fn migration_interrupted_by_quorum_loss_is_stopped_on_both_nodes() {
     let op = |operation: &str, code: u32, call: u32, more: &str| {
         format!(
             "<lrm_resource id=\"vm\" class=\"ocf\" provider=\"x\" type=\"y\"><lrm_rsc_op \
@@ -463,7 +463,7 @@ fn a_migration_that_cannot_go_on_without_quorum_is_stopped_on_both_nodes() {
 
 /// The partition may have been fenced from the storage, which other nodes may be using.
 #[test]
-fn a_partition_without_quorum_unfences_nobody_unless_it_ignores_that() {
+fn no_unfencing_without_quorum_unless_quorum_is_ignored() {
     let unfences = |quorum: &str| {
         let doc = small::cib(&format!(
             "node a\nfencing\nagent disks stonith:fence_x\nprimitive disks provides=unfencing\n\
@@ -481,7 +481,7 @@ fn a_partition_without_quorum_unfences_nobody_unless_it_ignores_that() {
 
 /// The agent declares which parameters need a restart, which is recorded with each result.
 #[test]
-fn a_failure_is_not_forgotten_while_the_first_monitor_after_it_is_under_way() {
+fn failure_is_kept_while_the_next_monitor_is_in_flight() {
     let noted = "op-force-restart=state op-restart-digest=f2317cad3d54cec5d7d7aa7d0bf35cf8";
     let forgets = |parameter: &str| {
         let doc = small::cib(&format!(
@@ -597,7 +597,7 @@ fn a_stop_does_not_wait_for_a_probe_that_waits_for_it() {
 }
 
 #[test]
-fn a_node_whose_unfencing_has_failed_is_avoided_and_holds_nothing_up() {
+fn node_with_failed_unfencing_is_avoided_and_blocks_nothing() {
     let plan = running(&format!(
         "{UNFENCING}location l db b 100\nunknown db b\nattr b #unfencing-failed=true"
     ));

@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_were_revoked_are_of_no_interest_where_none_are_accepted() {
+    fn revocation_list_has_no_effect_without_certificates() {
         let mut found = Environment::default();
         found.set("PCMK_crl_file", "/list.pem");
         let [told] = &found.without_effect()[..] else { panic!("it has to be said") };
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_not_understood_is_named_with_those_that_are() {
+    fn invalid_value_is_reported_with_the_allowed_values() {
         for (name, good, bad, wanted) in [
             ("PCMK_panic_action", "Sync-Off", "halt", "one of reboot, off, crash"),
             ("PCMK_logpriority", "error", "loud", "one of emerg"),

@@ -63,7 +63,7 @@ fn code(crates: &[&str]) -> String {
 }
 
 #[test]
-fn every_setting_that_is_said_to_be_in_force_is_read() {
+fn every_effective_setting_is_read() {
     let code = code(&PARTS);
     let is_read = |name: &str| {
         let key = name.rsplit('.').next().unwrap_or(name);
@@ -85,7 +85,7 @@ fn every_setting_that_is_said_to_be_in_force_is_read() {
 }
 
 #[test]
-fn every_setting_that_the_parts_read_is_in_the_table() {
+fn every_setting_that_is_read_is_in_the_table() {
     let code = code(&["crm/controller", "crm/fencer", "crm/node", "crm/scheduler"]);
     let calls = ["flag(\"", "duration_ms(\"", "options.get(\"", "meta.get(\"", "param(\"pcmk"];
     let names = calls.iter().flat_map(|call| {

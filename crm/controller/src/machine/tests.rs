@@ -228,7 +228,7 @@ fn has_ended(node: &str, operation: Operation) -> Message {
 
 /// The result was not requested: a restarted daemon probes the resources that it left running.
 #[test]
-fn a_plan_from_before_a_result_that_nobody_waits_for_is_made_again() {
+fn unrequested_result_invalidates_the_plan_in_progress() {
     let mut test = Test::new(1);
     test.view(&[(1, 1), (2, 2), (3, 3)]);
     test.plan(&["n3"]);
@@ -255,7 +255,7 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
 
 /// Node 2 was briefly partitioned without any other member's view changing, and completed a start meanwhile.
 #[test]
-fn what_a_member_has_ended_unheard_is_not_waited_for() {
+fn operation_completed_during_a_partition_is_not_awaited() {
     let all = [(1, 1), (2, 2), (3, 3)];
     let start = Underway::of_operation(&operation("start"), "n2", false);
     let mut test = Test::new(1);
@@ -271,7 +271,7 @@ fn what_a_member_has_ended_unheard_is_not_waited_for() {
 
 /// Even if a client deletes the node states, a member that was granted shutdown is not fenced for leaving.
 #[test]
-fn a_member_that_was_told_to_leave_is_expected_to_be_down_also_when_that_is_written_again() {
+fn granted_shutdown_survives_a_rewrite_of_node_states() {
     let mut test = Test::new(1);
     let plan = test.plans();
     let Input::Planned { result: Ok(mut transition), input, .. } = fencing(plan, &["n3"]) else {
@@ -293,7 +293,7 @@ fn records(effects: &[Effect], update: &Update) -> bool {
 
 /// `crm_node --remove` deletes the state of a node, which would then be fenced on the next membership change.
 #[test]
-fn a_node_that_has_left_in_good_order_is_still_down_once_its_state_was_deleted() {
+fn gracefully_stopped_node_stays_down_after_its_state_is_deleted() {
     let mut test = Test::new(2);
     test.seen = vec![Seen { node: NodeId(1), down: true }];
     let down = Update::ExpectedDown("1".into());
@@ -318,7 +318,7 @@ fn a_node_that_is_removed_from_the_configuration_is_removed_from_the_cib() {
 }
 
 #[test]
-fn of_plans_in_a_row_that_change_nothing_only_the_first_ones_input_is_kept() {
+fn only_the_first_of_consecutive_empty_plans_saves_its_input() {
     let mut test = Test::new(1);
     let kept = |test: &mut Test, planned: fn(u32) -> Input| {
         let mut kept = 0;
@@ -354,7 +354,7 @@ fn no_plan_is_made_from_a_cib_before_the_members_have_written_their_histories_ag
 }
 
 #[test]
-fn a_node_that_holds_a_failed_resource_says_so_in_its_history() {
+fn blocked_resource_is_recorded_in_the_history() {
     let mut test = Test::new(2);
     test.run("monitor", code::OK);
     test.run("stop", code::ERROR);
@@ -390,7 +390,7 @@ fn all_failed_instances_of_a_clone_are_held() {
 
 /// No other event may trigger a new plan, and a lost node must be recovered.
 #[test]
-fn a_plan_that_could_not_be_made_is_tried_again() {
+fn failed_plan_is_retried() {
     let mut test = Test::new(1);
     let plan = test.plans();
     test.handle(Input::Planned { plan, result: Err("no thread".into()), input: None });
@@ -450,7 +450,7 @@ fn a_probe_that_finds_its_resource_running_has_not_failed() {
 }
 
 #[test]
-fn a_stop_that_fails_each_time_is_planned_and_tried_ever_less_often() {
+fn repeatedly_failing_stop_is_retried_with_backoff() {
     let mut test = Test::new(1);
     let mut now = NOW;
     let (mut plans, mut stops) = (0, 0);
@@ -497,7 +497,7 @@ fn a_stop_that_fails_each_time_is_planned_and_tried_ever_less_often() {
 }
 
 #[test]
-fn only_without_quorum_a_stop_goes_though_something_out_of_reach_should_stop_before_it() {
+fn stop_ignores_unreachable_dependents_only_without_quorum() {
     for (quorate, everything_stops, goes) in
         [(false, true, true), (true, true, false), (false, false, false)]
     {

@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_told_without_what_it_is_given() {
+    fn command_is_recorded_without_its_arguments() {
         let verb = |line: &str| verb(line.split(' ').map(Into::into));
         assert_eq!(verb("resource create vip ocf:systole:vip passwd=x"), "resource create");
         assert_eq!(verb("apply /tmp/cib.xml --yes"), "apply");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_root_the_clusters_user_and_its_group_may_ask() {
+    fn only_root_cluster_user_and_cluster_group_may_connect() {
         let group = |name: &str| vec!["users".to_owned(), name.to_owned()];
         assert!(may_ask("root", &[]) && may_ask("hacluster", &[]));
         assert!(may_ask("ann", &group("haclient")));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_root_and_the_clusters_user_act_for_others_and_nobody_gains_by_it() {
+    async fn impersonation_is_restricted_and_grants_no_privileges() {
         let register = Register::new();
         let own = |user: &str| Who { user: user.into(), client: "tool".into(), ..Who::default() };
         let act = async |user: &str, other: &str, groups: Option<&str>| {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn look_ups_that_hang_hold_up_no_more_threads_than_they_may() {
+    async fn hung_lookups_occupy_a_bounded_number_of_threads() {
         let permits = Arc::new(Semaphore::new(1));
         let (go, wait) = std::sync::mpsc::channel::<()>();
         let short = Duration::from_millis(1);

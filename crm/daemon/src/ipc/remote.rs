@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_login_is_read_only_if_it_is_small_and_whole() {
+    async fn rejects_oversized_or_truncated_login() {
         let login = Login { user: "ann".to_owned(), password: "secret".to_owned() };
         let frame = crm_ipc::encode(&login).unwrap();
         assert_eq!(read_login(&mut &frame[..]).await, Ok(login.clone()));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn from_other_hosts_the_cib_can_be_changed_and_nothing_else() {
+    fn remote_clients_can_only_change_the_cib() {
         let operation = cib_store::Operation::Erase;
         assert!(serves(&Request::Cib { operation, force: false }) && serves(&Request::Info));
         let target = "node1".to_owned();

@@ -76,7 +76,7 @@ mod tests {
     const CLUSTER: Option<u32> = Some(90);
 
     #[test]
-    fn one_user_locks_out_nobody_else() {
+    fn one_user_cannot_lock_out_others() {
         let slots = Arc::new(Slots::default());
         let mut held = Vec::new();
         while let Ok(slot) = slots.take(1000, CLUSTER) {

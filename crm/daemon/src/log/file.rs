@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_is_continued_and_follows_its_name() {
+    fn log_file_is_appended_to_and_reopened_after_rotation() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("deep/log");
         let mut log = Appender::new(path.clone(), 0o666);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_does_not_lead_to_another_file_and_is_not_for_everybody() {
+    fn log_file_cannot_be_redirected_and_is_not_world_readable() {
         let dir = tempfile::tempdir().unwrap();
         let [victim, link, name, open_to_all] =
             ["victim", "link", "name", "open"].map(|name| dir.path().join(name));

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_too_long_is_cut_between_two_letters() {
+    fn long_message_is_truncated_at_a_character_boundary() {
         let text = format!("a{}", "ä".repeat(MESSAGE_MAX));
         let line = Line { text, ..Line::missing(0) };
         let message = fields(&entry(&line))["MESSAGE"].len();

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_that_hangs_holds_nobody_up_and_tells_what_is_missing() {
+    fn hung_output_does_not_block_and_reports_dropped_lines() {
         let (unblock, blocked) = mpsc::channel::<()>();
         let (started, start) = mpsc::channel();
         let (written, lines) = mpsc::channel();

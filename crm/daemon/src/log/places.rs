@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standard_error_has_what_was_asked_for() {
+    fn stderr_follows_the_configuration() {
         let goes = |conf: &str, environment: &str| {
             let (places, _) = places(conf, environment);
             [CLUSTER_PART, RING_PART].map(|t| places.stderr.would_enable(t, &Level::INFO))

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_messages_are_kept_and_it_is_told_if_there_were_others() {
+    fn keeps_recent_messages_and_reports_gaps() {
         let mut kept = Kept::since(5);
         let texts = |kept: &Kept, span| -> (Vec<String>, bool) {
             let log = kept.between(span);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_told_than_the_ring_can_take_with_ease() {
+    fn reply_size_is_bounded() {
         let mut kept = Kept::since(0);
         (0..100).for_each(|at_ms| kept.add(&line(at_ms, &"x".repeat(TEXT_MAX))));
         let log = kept.between((0, 99));

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_the_action_has_started_spares_itself() {
+    fn daemon_started_by_the_action_does_not_kill_itself() {
         let table = [
             process(21, 1, 20, 10, 101),
             process(OWN, 21, 20, 10, 102),

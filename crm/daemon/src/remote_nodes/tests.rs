@@ -102,7 +102,7 @@ async fn next(receiver: &mut queue::Receiver) -> Input {
 }
 
 #[tokio::test]
-async fn an_agent_is_called_over_the_connection_and_described_before_its_first_result() {
+async fn remote_agent_metadata_precedes_its_first_result() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let (port, serves) = remote_node(access(&folder, "ours")).await;
@@ -123,7 +123,7 @@ async fn an_agent_is_called_over_the_connection_and_described_before_its_first_r
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_told_once_and_then_everything_fails_with_the_reason() {
+async fn lost_connection_is_reported_once_and_fails_later_calls() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let (port, _serves) = remote_node(access(&folder, "ours")).await;
@@ -166,7 +166,7 @@ async fn registers(
 
 /// Versions with the same major number are compatible.
 #[tokio::test]
-async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_moves() {
+async fn start_state_is_reported_unless_the_connection_migrates() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let cases = [
@@ -201,7 +201,7 @@ async fn refusal<F: Future<Output = ()> + Send + 'static>(
 }
 
 #[tokio::test]
-async fn a_start_says_what_is_wrong_with_the_peer() {
+async fn failed_start_reports_the_peer_error() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, _receiver) = cluster(&folder);
     let (ours, theirs) = (access(&folder, "ours"), access(&folder, "theirs"));
@@ -242,7 +242,7 @@ async fn a_start_says_what_is_wrong_with_the_peer() {
 }
 
 #[tokio::test]
-async fn the_reason_is_not_lost_if_the_time_ends_during_another_attempt() {
+async fn earlier_error_is_kept_if_a_retry_times_out() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, _receiver) = cluster(&folder);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_nobody_has_written_is_given_back() {
+    fn only_unwritten_pages_are_released() {
         let maps = "\
             1000-2000 r--p 00000000 fe:00 1                          /usr/sbin/systole\n\
             2000-5000 r-xp 00001000 fe:00 1                          /usr/sbin/systole\n\
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_goes_on_without_them() {
+    fn program_keeps_running_after_releasing_pages() {
         let maps = fs::read_to_string("/proc/self/maps").unwrap();
         assert!(!unwritten(&maps).is_empty());
         give_back();

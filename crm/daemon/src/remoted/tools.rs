@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_cluster_is_asked_in_its_own_language() {
+    fn requests_use_the_protocol_of_the_connected_cluster() {
         let mut tools = Tools::new("x");
         for is_systole in [true, false] {
             let (messages, mut answers) = ask(&mut tools, is_systole);

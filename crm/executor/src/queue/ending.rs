@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_started_is_stopped_and_what_fails_is_tried_again() {
+    fn stops_all_started_resources_and_retries_failures() {
         let mut executor = running(&["db", "fs"]);
         executor.handle(Instant(1), stop_all());
         let [(db, first), (fs, second)] = &calls(&mut executor)[..] else { panic!("two stops") };
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_stopped_is_named_after_three_rounds() {
+    fn unstoppable_resources_are_reported_after_three_rounds() {
         let mut executor = running(&["db"]);
         executor.handle(Instant(1), stop_all());
         for _ in 0..ROUNDS {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_ended_and_nothing_else_begins() {
+    fn in_flight_runs_are_killed_and_no_others_start() {
         let mut executor = running(&["db"]);
         executor.handle(Instant(0), Input::Execute(op("db", "monitor")));
         executor.handle(Instant(0), Input::Execute(op("db", "demote")));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nothing_started_the_end_is_said_at_once() {
+    fn completes_immediately_without_started_resources() {
         let mut executor = running(&[]);
         executor.handle(Instant(1), stop_all());
         executor.handle(Instant(1), stop_all());

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_monitors_that_can_tell_run_at_once() {
+    fn event_triggers_the_affected_monitors_immediately() {
         let address = |ip: &str| Suspect::Address(ip.parse().unwrap());
         for (suspect, after_ms, expected) in [
             (Suspect::Resource("web".into()), 0, &["web"][..]),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_of_a_fence_device_is_not_one_of_this_host() {
+    fn address_events_ignore_fence_devices() {
         for (class, expected) in [("ocf", true), ("stonith", false)] {
             let monitor = monitor(class, "x", "ip", "10.0.0.1");
             assert_eq!(Suspect::AnyAddress.includes(&monitor), expected, "{class}");
@@ -167,7 +167,7 @@ mod tests {
 
     /// The effect of an event may be visible only after a delay, for example in a container runtime.
     #[test]
-    fn a_monitor_that_finds_nothing_after_an_event_looks_again_and_then_runs_as_usual() {
+    fn unchanged_result_after_an_event_is_rechecked_once() {
         let mut executor = monitoring(&[("web", "image", "web:1")]);
         executor.handle(at(10), Input::CheckNow(Suspect::Resource("web".into())));
         assert_eq!(all_is_well(&mut executor, at(10)), ["web"]);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn events_without_end_have_a_monitor_run_every_two_seconds() {
+    fn event_triggered_monitors_are_rate_limited() {
         let mut executor = monitoring(&[("vip", "ip", "10.0.0.1")]);
         let mut runs = Vec::new();
         for ms in 1..=5000 {

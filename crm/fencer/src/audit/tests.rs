@@ -67,7 +67,7 @@ fn check(text: &str, site: &Site, expected: &[&str]) {
 }
 
 #[test]
-fn nothing_is_wrong_with_two_independent_ways_for_each_node() {
+fn two_independent_methods_per_node_pass_the_audit() {
     check(&sound(), &site(&["a", "b", "c"]), &[]);
 }
 
@@ -81,7 +81,7 @@ fn a_node_without_a_device_is_an_error() {
 }
 
 #[test]
-fn a_device_that_only_hears_crash_dumps_fences_nobody() {
+fn crash_dump_listener_does_not_count_as_fencing() {
     let listener = device("dump", "").replace("fence_x", "fence_kdump");
     let found = audit(
         &config(&format!("<resources>{listener}</resources>")),
@@ -93,7 +93,7 @@ fn a_device_that_only_hears_crash_dumps_fences_nobody() {
 }
 
 #[test]
-fn a_survivor_that_may_not_use_the_devices_is_named() {
+fn reports_a_survivor_banned_from_the_devices() {
     let ban = |node: &str, device: &str| {
         format!(
             "<rsc_location id='{device}-{node}' rsc='{device}' node='{node}' score='-INFINITY'/>"
@@ -113,7 +113,7 @@ fn a_survivor_that_may_not_use_the_devices_is_named() {
 }
 
 #[test]
-fn devices_that_depend_on_what_is_to_be_fenced_are_found() {
+fn reports_circular_device_dependencies() {
     let devices = |address: &str| {
         let device = |id, ip| device(id, &format!("ip={ip} pcmk_host_list=a,b,c"));
         format!("<resources>{}{}</resources>", device("one", address), device("two", "10.2.0.1"))
@@ -137,7 +137,7 @@ fn devices_that_depend_on_what_is_to_be_fenced_are_found() {
 }
 
 #[test]
-fn a_device_or_network_that_everything_depends_on_is_named() {
+fn reports_a_device_or_network_as_single_point_of_failure() {
     let devices = |first: &str, second: &str| {
         let device = |id, ip| device(id, &format!("ip={ip} pcmk_host_list=a,b,c"));
         format!("<resources>{}{}</resources>", device("one", first), device("two", second))
@@ -154,7 +154,7 @@ fn a_device_or_network_that_everything_depends_on_is_named() {
 }
 
 #[test]
-fn storage_that_all_fences_depend_on_is_named_unless_there_is_another_way() {
+fn reports_storage_as_single_point_of_failure_without_another_method() {
     let by_disk =
         |id: &str, disk: &str| device(id, &format!("devices={disk} pcmk_host_list=a,b,c"));
     let site = site(&["a", "b", "c"]);
@@ -173,7 +173,7 @@ fn storage_that_all_fences_depend_on_is_named_unless_there_is_another_way() {
 }
 
 #[test]
-fn two_nodes_need_a_difference_and_have_to_wait_for_each_other() {
+fn two_nodes_need_different_delays_and_wait_for_all() {
     let devices = |delay: &str| {
         let device =
             |id, net, more| device(id, &format!("ip=10.{net}.0.1 pcmk_host_list=a,b {more}"));
@@ -200,7 +200,7 @@ fn two_nodes_need_a_difference_and_have_to_wait_for_each_other() {
 }
 
 #[test]
-fn what_is_written_for_nothing_is_named() {
+fn reports_unused_configuration() {
     let text = device("one", "ip=10.1.0.1 pcmk_host_list=a,b,c,d")
         + &device("two", "ip=10.2.0.1 pcmk_host_list=a,b,c");
     let level = "<fencing-level id='l' target='a' index='1' devices='one,three'/>\

@@ -50,7 +50,7 @@ fn failure(bench: &Bench) -> &str {
 
 /// Pacemaker Explained, "Default Check Type".
 #[test]
-fn a_device_is_asked_in_the_way_that_its_agent_knows() {
+fn default_host_check_follows_the_agent_metadata() {
     let says_no = |line: &str| match line {
         _ if line.contains("=list") => Err("not supported".to_owned()),
         _ if line.contains("=status") => Err("off".to_owned()),
@@ -73,7 +73,7 @@ fn a_device_is_asked_in_the_way_that_its_agent_knows() {
 }
 
 #[test]
-fn a_device_that_has_to_list_its_nodes_and_does_not_is_named() {
+fn failed_list_action_is_reported() {
     let params = "pcmk_host_check=dynamic-list pcmk_list_retries=3";
     let mut bench = Bench::with_agent(&["n1", "n2"], &resources(&device("d", params)), POWER);
     bench.request("n3", "reboot");
@@ -85,7 +85,7 @@ fn a_device_that_has_to_list_its_nodes_and_does_not_is_named() {
 }
 
 #[test]
-fn the_target_is_named_as_the_agent_or_the_configuration_says() {
+fn target_parameter_follows_the_metadata_or_the_configuration() {
     let map = "pcmk_host_map=n2:2;N3:3,4\\;5";
     for (params, agent, expected) in [
         (map, POWER, "n1: action=off plug=3,4;5"),
@@ -104,7 +104,7 @@ fn the_target_is_named_as_the_agent_or_the_configuration_says() {
 
 /// Pacemaker Explained, "Remapping Reboots".
 #[test]
-fn an_agent_that_cannot_reboot_switches_off_unless_it_has_another_word_for_it() {
+fn reboot_is_remapped_to_off_unless_the_action_is_overridden() {
     for (params, expected) in [("", "off"), (" pcmk_reboot_action=cycle", "cycle")] {
         let config = resources(&device("d", &format!("pcmk_host_list=n3{params}")));
         let mut bench = Bench::with_agent(&["n1"], &config, ONLY_SWITCHES);
@@ -131,7 +131,7 @@ fn the_parameter_action_can_only_turn_a_reboot_into_off() {
 }
 
 #[test]
-fn as_many_actions_use_a_device_as_it_allows_in_the_order_of_the_requests() {
+fn action_limit_is_enforced_in_request_order() {
     for (limit, at_once) in [("", 1), (" pcmk_action_limit=2", 2), (" pcmk_action_limit=-1", 3)] {
         let config = resources(&device("d", &format!("pcmk_host_list=n2,n3,n4{limit}")));
         let mut bench = Bench::new(&["n1"], &config);
@@ -150,7 +150,7 @@ fn as_many_actions_use_a_device_as_it_allows_in_the_order_of_the_requests() {
 }
 
 #[test]
-fn several_attempts_of_a_node_share_the_time_of_the_action() {
+fn attempts_on_one_node_share_the_timeout() {
     let params = "pcmk_host_list=n3 pcmk_off_retries=5 pcmk_off_timeout=10";
     let mut bench = Bench::new(&["n1"], &resources(&device("d", params)));
     bench.request("n3", "off");
@@ -171,7 +171,7 @@ fn several_attempts_of_a_node_share_the_time_of_the_action() {
 }
 
 #[test]
-fn a_node_that_may_not_use_a_device_does_not() {
+fn banned_node_does_not_use_the_device() {
     let location =
         |id: &str, target: &str, rest: &str| format!("<rsc_location id='{id}' {target} {rest}");
     let nodes = "<nodes><node id='1' uname='n1'/><node id='2' uname='n2'>\
@@ -309,7 +309,7 @@ fn the_maximum_limits_the_delay_of_a_device() {
 
 /// The logged timeout is the sum of all device timeouts and delays, plus 20%.
 #[test]
-fn the_log_says_how_long_a_fence_may_take() {
+fn total_fencing_timeout_is_logged() {
     let config = resources(
         &(device("a", "pcmk_host_list=n3 pcmk_off_timeout=60s pcmk_delay_max=20s")
             + &device("b", "pcmk_host_list=n3 pcmk_off_timeout=120s")
@@ -325,7 +325,7 @@ fn the_log_says_how_long_a_fence_may_take() {
 }
 
 #[test]
-fn what_fails_for_want_of_a_device_can_be_told_from_what_fails_with_one() {
+fn missing_device_and_device_failure_have_different_causes() {
     let configured = resources(&device("d", "pcmk_host_list=n3"));
     for (config, expected) in [(config(""), Cause::Missing), (configured, Cause::Refused)] {
         let mut bench = Bench::new(&["n1"], &config);
@@ -336,7 +336,7 @@ fn what_fails_for_want_of_a_device_can_be_told_from_what_fails_with_one() {
 }
 
 #[test]
-fn a_level_without_its_device_says_so() {
+fn level_with_a_missing_device_is_reported() {
     let config = config(&format!(
         "<resources>{}</resources><fencing-topology>\
          <fencing-level id='l' target='n3' index='1' devices='d,gone'/></fencing-topology>",
@@ -372,7 +372,7 @@ fn a_device_for_watchdogs_is_only_used_if_they_count_as_fencing() {
 }
 
 #[test]
-fn a_request_can_add_to_the_delay_of_the_devices_or_do_without() {
+fn request_can_extend_or_disable_the_device_delay() {
     let config = resources(&device("d", "pcmk_host_list=n3 pcmk_delay_base=n3:5s;n2:9s"));
     for (delay_ms, waited) in [(Some(0), 5000), (Some(2000), 7000), (None, 0)] {
         let mut bench = Bench::new(&["n1"], &config);
@@ -457,7 +457,7 @@ fn levels_with_the_same_target_and_index_are_one_and_those_by_name_come_first() 
 /// A storage fencing device reports a node without storage access as "off", although the node may still be
 /// running.
 #[test]
-fn a_device_that_cuts_off_storage_says_nothing_about_power() {
+fn storage_fencing_device_is_not_queried_for_power_state() {
     let scsi = device("scsi", "pcmk_host_list=n3").replace(
         "</primitive>",
         "<meta_attributes id='m'><nvpair id='u' name='provides' value='unfencing'/>\
@@ -472,7 +472,7 @@ fn a_device_that_cuts_off_storage_says_nothing_about_power() {
 }
 
 #[test]
-fn a_node_that_was_told_to_end_is_not_off_yet() {
+fn sbd_device_is_not_queried_for_power_state() {
     let disk = device("disk", "pcmk_host_list=n3").replace("fence_x", "fence_sbd");
     assert!(disk.contains("fence_sbd"), "{disk}");
     let mut bench = Bench::new(&["n1", "n2"], &config(&format!("<resources>{disk}</resources>")));
@@ -574,7 +574,7 @@ fn only_one_member_asks_a_broken_device_while_another_is_ready() {
 }
 
 #[test]
-fn an_operation_does_without_a_slow_agents_metadata_which_is_read_again_if_it_fails() {
+fn operation_proceeds_without_slow_metadata_and_rereads_it_on_failure() {
     let mut bench = Bench::new(&["n1"], &Configuration::default());
     let config = resources(&device("d", "pcmk_host_list=n3 pcmk_off_retries=1"));
     bench.fencers[0].handle(at(0), Input::Configure(config));
@@ -596,7 +596,7 @@ fn an_operation_does_without_a_slow_agents_metadata_which_is_read_again_if_it_fa
 }
 
 #[test]
-fn an_agent_that_is_slow_to_describe_itself_is_heard_by_the_next_operation() {
+fn slow_metadata_is_available_to_the_next_operation() {
     let config = resources(&device("d", "pcmk_host_list=n3"));
     let mut fencer = Fencer::new("n1", Incarnation(1), 0);
     fencer.handle(at(0), Input::Configure(config));
@@ -606,7 +606,7 @@ fn an_agent_that_is_slow_to_describe_itself_is_heard_by_the_next_operation() {
 }
 
 #[test]
-fn the_reason_of_a_failure_is_what_the_agent_says_last_and_not_a_hint() {
+fn failure_reason_is_the_last_output_line_without_the_hint() {
     let output = "12:00 ERROR: Failed: no key\n\n12:00 ERROR: Please use '-h' for usage\n\n";
     assert_eq!(complaint(output), Some("12:00 ERROR: Failed: no key"));
     assert_eq!(complaint("one\ntwo \n"), Some("two"));
@@ -614,7 +614,7 @@ fn the_reason_of_a_failure_is_what_the_agent_says_last_and_not_a_hint() {
 }
 
 #[test]
-fn an_operation_goes_on_when_a_later_one_gives_up_the_device_it_waits_for() {
+fn operation_continues_when_a_later_one_releases_its_device() {
     let devices: String = [("a", "n2"), ("b", "n2,n3"), ("c", "n3")]
         .map(|(id, hosts)| device(id, &format!("pcmk_host_list={hosts} pcmk_off_retries=1")))
         .concat();

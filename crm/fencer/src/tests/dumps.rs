@@ -39,7 +39,7 @@ fn a_node_that_writes_a_crash_dump_is_fenced_and_keeps_its_power() {
 }
 
 #[test]
-fn a_node_that_writes_none_is_switched_off_as_soon_as_one_member_has_heard_nothing() {
+fn node_without_a_dump_is_powered_off_after_one_listener_fails() {
     let mut bench = bench(&["n1", "n2"]);
     bench.request("n3", "reboot");
     bench.settle(|_, line| match line.contains("ip=dump") {
@@ -52,7 +52,7 @@ fn a_node_that_writes_none_is_switched_off_as_soon_as_one_member_has_heard_nothi
 
 /// Dump notifications can be spoofed.
 #[test]
-fn nobody_listens_for_the_dump_of_a_member() {
+fn dump_listener_is_skipped_for_a_member() {
     let mut bench = bench(&["n1", "n2", "n3"]);
     bench.request("n3", "reboot");
     bench.settle(|_, _| Err("it is broken".into()));
@@ -62,7 +62,7 @@ fn nobody_listens_for_the_dump_of_a_member() {
 }
 
 #[test]
-fn nobody_listens_for_the_dump_of_a_node_without_power() {
+fn dump_listener_is_skipped_for_a_powered_off_node() {
     let mut bench = bench(&["n1", "n2"]);
     bench.fencers[0].handle(at(0), Input::CheckPower { target: "n3".into(), timeout_ms: 3000 });
     bench.settle(|_, _| Err("off".into()));
@@ -83,7 +83,7 @@ fn nobody_listens_for_the_dump_of_a_node_without_power() {
 }
 
 #[test]
-fn a_dump_of_a_node_that_has_returned_is_not_believed() {
+fn dump_notification_is_ignored_after_the_node_rejoins() {
     let mut bench = bench(&["n1"]);
     bench.request("n3", "off");
     let fencer = &mut bench.fencers[0];
@@ -107,7 +107,7 @@ fn a_dump_of_a_node_that_has_returned_is_not_believed() {
 }
 
 #[test]
-fn a_node_whose_only_working_device_hears_dumps_is_not_ready_to_be_fenced() {
+fn dump_listener_alone_does_not_make_a_node_fence_ready() {
     let mut bench = bench(&["n1", "n3"]);
     for fencer in &mut bench.fencers {
         fencer.handle(at(0), Input::VerifyEvery(Some(Duration::from_secs(100))));

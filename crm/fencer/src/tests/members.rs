@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_a_lost_node_was_to_direct_ends_in_words() {
+fn operation_of_a_lost_owner_fails_with_a_reason() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n1")));
     // n2 is lost or restarts before it learns that it owns the fencing of n1.
     let lost: [&[Input]; 2] = [
@@ -46,7 +46,7 @@ fn a_restarted_member_is_not_waited_for_when_a_node_is_unfenced() {
 }
 
 #[test]
-fn a_member_that_comes_later_has_the_same_history() {
+fn joining_member_receives_the_history() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     for action in ["off", "on"] {
@@ -76,7 +76,7 @@ fn a_member_that_comes_later_has_the_same_history() {
 
 /// Only a reboot is certain to stop those resources: fencing may only have revoked storage access.
 #[test]
-fn a_daemon_learns_of_the_fence_of_an_earlier_one_that_has_left_something_running() {
+fn daemon_learns_of_fencing_of_a_predecessor_with_leftover_resources() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     for (left_by, learns) in [(None, false), (Some(1), true), (Some(2), false)] {
         let mut bench = Bench::new(&["n1"], &config);
@@ -102,7 +102,7 @@ fn a_daemon_learns_of_the_fence_of_an_earlier_one_that_has_left_something_runnin
 }
 
 #[test]
-fn a_member_that_joins_during_an_operation_merges_requests_with_it_as_the_others_do() {
+fn member_joining_during_an_operation_merges_requests_consistently() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n4")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     let messages = |fencer: &mut Fencer| {
@@ -140,7 +140,7 @@ fn a_member_that_joins_during_an_operation_merges_requests_with_it_as_the_others
 
 /// A history sent for an earlier view may be delivered after an end that the new member missed.
 #[test]
-fn a_newcomer_ends_a_pending_operation_that_a_later_history_has_as_ended() {
+fn later_history_ends_a_pending_operation_on_a_new_member() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1"], &config);
     bench.request("n3", "reboot");

@@ -131,7 +131,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
 }
 
 #[test]
-fn operations_on_one_target_are_carried_out_one_after_the_other() {
+fn operations_on_one_target_are_serialized() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     let runs = |fencer: &mut Fencer| {
@@ -177,7 +177,7 @@ fn operations_on_one_target_are_carried_out_one_after_the_other() {
 }
 
 #[test]
-fn what_has_not_begun_can_be_withdrawn_and_what_has_cannot() {
+fn operation_can_be_withdrawn_only_before_it_begins() {
     let params = "pcmk_host_list=n3 pcmk_delay_base=5s";
     let config = config(&format!("<resources>{}</resources>", device("d", params)));
     for (shared, begun) in [(false, false), (false, true), (true, false)] {
@@ -256,7 +256,7 @@ fn a_missing_node_that_returns_before_its_fence_begins_is_spared() {
 
 /// The DC requests a reboot of a node that an operator is powering off.
 #[test]
-fn what_was_switched_off_is_not_switched_on_again_for_somebody_who_missed_it() {
+fn concurrent_reboot_does_not_power_on_a_node_fenced_with_off() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     bench.request("n3", "off");

@@ -21,7 +21,7 @@ fn shared(devices: &[&str], levels: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_same_target_is_recognized_however_it_is_written() {
+fn shared_target_is_detected_in_any_spelling() {
     for (devices, target) in [
         (
             &["ipmilan ip=10.0.1.2 for=a", "ipmilan ip=10.0.1.2 username=x for=b"][..],
@@ -75,7 +75,7 @@ fn different_targets_and_aliases_are_accepted() {
 }
 
 #[test]
-fn levels_and_host_checks_also_say_which_nodes_a_device_is_for() {
+fn levels_and_host_checks_determine_device_targets() {
     let levels = "<fencing-level id='l' target-pattern='^[ab]$' index='1' devices='d0'/>";
     assert_eq!(shared(&["ipmilan ip=x"], levels), ["nodes a and b have the same BMC x"]);
     assert_eq!(shared(&["ipmilan ip=x for=a"], levels), [""; 0], "its host list excludes b");

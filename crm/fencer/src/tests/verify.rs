@@ -38,7 +38,7 @@ fn check(bench: &Bench, expected: &[(&str, Ready)]) {
 }
 
 #[test]
-fn every_member_reads_the_state_of_every_other_one_and_does_nothing_else() {
+fn every_member_checks_every_peer_read_only() {
     let mut bench = bench(&["a", "b", "c"], "");
     check(&bench, &[("a", Ready::Unknown), ("b", Ready::Unknown), ("c", Ready::Unknown)]);
     bench.run_until(EVERY_MS / 2, |_, _| Ok("Status: ON".into()));
@@ -55,7 +55,7 @@ fn every_member_reads_the_state_of_every_other_one_and_does_nothing_else() {
 }
 
 #[test]
-fn a_device_that_dies_is_reported_once_and_so_is_its_return() {
+fn device_failure_and_recovery_are_each_reported_once() {
     let mut bench = bench(&["a", "b", "c"], "");
     bench.run_until(EVERY_MS, |_, _| Ok(String::new()));
     let dead = |_: &str, line: &str| match line.contains("ip=c") {
@@ -80,7 +80,7 @@ fn a_device_that_dies_is_reported_once_and_so_is_its_return() {
 
 /// All members contend for a slow-failing device as soon as it is released.
 #[test]
-fn every_member_gets_its_turn_with_a_device_that_hangs() {
+fn hung_device_is_claimed_fairly() {
     let every = Duration::from_secs(5);
     let mut bench = bench(&["a", "b", "c"], "");
     for fencer in &mut bench.fencers {
@@ -136,7 +136,7 @@ fn every_member_gets_its_turn_with_a_device_that_hangs() {
 }
 
 #[test]
-fn a_single_failure_proves_nothing() {
+fn single_failure_is_not_reported() {
     let mut bench = bench(&["a", "b"], "");
     let mut runs = 0;
     bench.run_until(EVERY_MS * 20, |_, _| {
@@ -148,7 +148,7 @@ fn a_single_failure_proves_nothing() {
 }
 
 #[test]
-fn what_one_member_cannot_reach_is_a_reduced_readiness() {
+fn device_unreachable_from_one_member_reduces_readiness() {
     let mut bench = bench(&["a", "b", "c"], "");
     bench.run_until(EVERY_MS * 3, |by, _| match by {
         "b" => Err("no route".into()),
@@ -185,7 +185,7 @@ fn a_second_level_that_works_keeps_a_node_fenceable() {
 }
 
 #[test]
-fn a_device_that_calls_a_member_off_would_fence_another_host() {
+fn device_reporting_a_member_as_off_controls_the_wrong_host() {
     let mut bench = bench(&["a", "b"], "");
     bench.run_until(EVERY_MS, |_, _| Err("off".into()));
     check(&bench, &[("a", Ready::No), ("b", Ready::No)]);
@@ -193,7 +193,7 @@ fn a_device_that_calls_a_member_off_would_fence_another_host() {
 }
 
 #[test]
-fn a_device_that_knows_its_nodes_itself_is_asked_for_them() {
+fn dynamic_host_list_is_queried_during_verification() {
     let metadata = "<resource-agent name='x'><parameters><parameter name='plug'/></parameters>\
         <actions><action name='off'/><action name='list'/><action name='status'/></actions>\
         </resource-agent>";
@@ -292,7 +292,7 @@ fn next(fencer: &mut Fencer, now: &mut Instant) -> Result<(RunId, String), Vec<C
 
 /// Models an agent blocked on an unresponsive disk.
 #[test]
-fn an_agent_that_cannot_be_ended_is_a_failure_and_the_only_one_of_its_device() {
+fn unkillable_agent_counts_as_a_failure_and_blocks_further_checks() {
     let mut bench = bench(&["a", "b", "c"], "");
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     let (hanging, device) = next(fencer, now).unwrap();
@@ -311,7 +311,7 @@ fn an_agent_that_cannot_be_ended_is_a_failure_and_the_only_one_of_its_device() {
 
 /// Some power switches accept one login at a time.
 #[test]
-fn a_fence_ends_the_verification_that_is_under_way() {
+fn fencing_aborts_in_flight_verification() {
     let mut bench = bench(&["a", "b"], "");
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     for number in 0..5 {
@@ -364,7 +364,7 @@ fn a_node_that_joins_is_not_reported_before_devices_were_asked_for_it() {
 }
 
 #[test]
-fn the_latest_answer_of_a_device_counts() {
+fn latest_check_result_wins() {
     let mut bench = bench(&["a", "b"], "");
     let check = |target: Option<&str>, problem: Option<&str>, at_s| Check {
         device: "f-b".into(),
@@ -396,7 +396,7 @@ fn a_wrong_password_is_tried_twice_by_each_member() {
 }
 
 #[test]
-fn a_device_for_many_nodes_is_read_for_one_after_the_other() {
+fn shared_device_is_checked_for_one_target_at_a_time() {
     let nodes = ["a", "b", "c", "d", "e", "f"];
     let devices = format!("<resources>{}</resources>", device("pdu", "pcmk_host_list=a,b,c,d,e,f"));
     let mut bench = verified(&nodes, &devices, "");

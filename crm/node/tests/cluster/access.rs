@@ -34,7 +34,7 @@ impl Cluster {
 }
 
 #[test]
-fn what_is_refused_to_a_user_with_access_rules_is_not_told_to_the_other_members() {
+fn change_denied_by_acls_is_not_broadcast() {
     let mut cluster = with_reader();
     let delete = |xpath: &str| cib_store::Operation::delete_xpath(xpath.into());
     let within = |search: String, _| format!("//*[count({search}) > 1]");
@@ -64,7 +64,7 @@ fn what_is_refused_to_a_user_with_access_rules_is_not_told_to_the_other_members(
 }
 
 #[test]
-fn a_user_with_access_rules_is_not_told_what_the_members_have_logged() {
+fn acl_restricted_user_cannot_read_logs() {
     let mut cluster = with_reader();
     log::ask(&mut cluster, "ann", 1);
     let reply = cluster.replies.pop();
@@ -75,7 +75,7 @@ fn a_user_with_access_rules_is_not_told_what_the_members_have_logged() {
 }
 
 #[test]
-fn a_query_finds_what_was_acknowledged_to_its_user_before() {
+fn query_sees_the_users_acknowledged_writes() {
     let mut cluster = with_reader();
     for n in 0..5 {
         cluster.ask(
@@ -92,7 +92,7 @@ fn a_query_finds_what_was_acknowledged_to_its_user_before() {
 }
 
 #[test]
-fn without_access_rules_operators_can_do_everything_but_end_the_daemon() {
+fn without_acls_operators_can_do_everything_except_shutdown() {
     let ask = |cluster: &mut Cluster, request: Request| {
         let who = cib_store::Who { user: "ann".into(), ..cib_store::Who::default() };
         cluster.input(NodeId(1), Input::Client { id: 9, who, request });
@@ -113,7 +113,7 @@ fn without_access_rules_operators_can_do_everything_but_end_the_daemon() {
 }
 
 #[test]
-fn users_with_access_rules_hear_that_the_cib_has_changed_and_not_what() {
+fn acl_restricted_users_get_cib_events_without_details() {
     let cluster = with_reader();
     let visible = |user: &str, event: &EventKind| {
         let who = cib_store::Who { user: user.into(), ..cib_store::Who::default() };

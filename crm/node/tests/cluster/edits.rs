@@ -31,7 +31,7 @@ fn an_edited_digest_is_kept_but_an_edited_result_is_not() {
 }
 
 #[test]
-fn an_edited_or_deleted_attribute_stays_so() {
+fn attribute_edits_and_deletions_are_adopted() {
     let mut cluster = started();
     let who = cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
     let update = crm_attributes::Update::set("", "#digests-all", "old");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_node_that_cannot_write_the_cib_leaves_in_good_order() {
+fn node_that_cannot_write_the_cib_leaves_gracefully() {
     let mut cluster = started();
     cluster.planner = stop_who_leaves;
     cluster.log.clear();
@@ -14,7 +14,7 @@ fn a_node_that_cannot_write_the_cib_leaves_in_good_order() {
 }
 
 #[test]
-fn every_member_can_tell_why_a_node_cannot_leave() {
+fn every_member_reports_a_blocked_shutdown() {
     let mut cluster = started();
     cluster.planner = |_, _| {
         let detained = vec![("n3".into(), "db is blocked".into())];

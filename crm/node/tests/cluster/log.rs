@@ -31,7 +31,7 @@ fn answers(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
-fn all_members_tell_what_they_have_logged() {
+fn log_query_returns_the_logs_of_all_members() {
     let mut cluster = started();
     cluster.replies.clear();
     ask(&mut cluster, "root", 1);
@@ -40,7 +40,7 @@ fn all_members_tell_what_they_have_logged() {
 }
 
 #[test]
-fn a_member_that_does_not_answer_is_named_after_a_limited_time() {
+fn unresponsive_member_is_listed_after_the_timeout() {
     let mut cluster = started();
     cluster.replies.clear();
     cluster.crash(3);
@@ -63,7 +63,7 @@ fn a_node_that_has_left_the_cluster_still_answers_in_time() {
 }
 
 #[test]
-fn the_number_of_questions_in_a_time_is_limited() {
+fn log_queries_are_rate_limited() {
     let mut cluster = started();
     cluster.replies.clear();
     // Requests for the same time range share one query.

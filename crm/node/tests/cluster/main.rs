@@ -420,7 +420,7 @@ fn started() -> Cluster {
 }
 
 #[test]
-fn one_dc_joins_all_and_has_the_plan_carried_out_in_order() {
+fn dc_joins_all_members_and_executes_the_plan_in_order() {
     let cluster = started();
     let Cluster { replies, ended, .. } = &cluster;
     assert!(matches!(replies[..], [(NodeId(2), Response::Cib(_))]), "{replies:?}");
@@ -454,7 +454,7 @@ fn a_lost_node_is_fenced_before_anything_starts_elsewhere() {
 }
 
 #[test]
-fn without_a_confirmed_fence_nothing_starts_and_it_is_tried_again() {
+fn failed_fencing_blocks_starts_and_is_retried() {
     let mut cluster = started();
     cluster.log.clear();
     cluster.fence_works = false;
@@ -484,7 +484,7 @@ fn a_node_that_rejoins_brings_its_history_and_the_dc_stays() {
 }
 
 #[test]
-fn a_node_that_was_away_is_synced_once_it_has_what_it_missed() {
+fn rejoining_node_is_synced_once_it_has_caught_up() {
     let mut cluster = started();
     cluster.crash(3);
     cluster.view(&[1, 2]);
@@ -527,7 +527,7 @@ fn kept(cib: cib_xml::Node<'_>) -> Vec<String> {
 }
 
 #[test]
-fn what_the_cluster_keeps_in_the_cib_is_written_again_whoever_has_removed_it() {
+fn cluster_maintained_cib_sections_are_restored_after_removal() {
     use cib_store::{Operation, Target};
     let mut cluster = started();
     let who = cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
@@ -591,7 +591,7 @@ fn what_the_cluster_keeps_in_the_cib_is_written_again_whoever_has_removed_it() {
 
 /// An operator's way to have a resource probed again.
 #[test]
-fn an_entry_of_the_history_that_was_removed_alone_is_not_written_again() {
+fn individually_removed_history_entry_is_not_restored() {
     let mut cluster = started();
     let planned = cluster.planned;
     cluster.planner = |_, _| plan(vec![]);
@@ -616,7 +616,7 @@ fn a_ticket_that_is_granted_or_revoked_is_planned_for() {
 }
 
 #[test]
-fn plans_and_history_go_by_the_wall_clock_as_it_was_set_last() {
+fn plans_and_history_follow_wall_clock_steps() {
     let mut cluster = Cluster::new(planner);
     cluster.view(&[1, 2, 3]);
     cluster.run(100);
@@ -647,7 +647,7 @@ fn an_attribute_reaches_every_cib() {
 }
 
 #[test]
-fn a_hostile_name_removes_nothing_but_what_it_names() {
+fn hostile_name_removes_only_the_named_item() {
     let mut cluster = started();
     let update = |cluster: &mut Cluster, set: &str, change: crm_attributes::Change, until: u64| {
         let who = cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
@@ -683,7 +683,7 @@ fn a_hostile_name_removes_nothing_but_what_it_names() {
 }
 
 #[test]
-fn every_node_says_which_feature_set_it_has() {
+fn every_node_publishes_its_feature_set() {
     let mut cluster = started();
     let said = |cluster: &Cluster, node: u32, of: u32| {
         let pair = cluster.cib(node).find_id(&format!("status-{of}-.feature-set"))?;
@@ -703,7 +703,7 @@ fn every_node_says_which_feature_set_it_has() {
 }
 
 #[test]
-fn a_request_too_large_for_the_ring_is_refused_at_once_and_nothing_waits_for_it() {
+fn oversized_request_is_rejected_immediately() {
     let mut cluster = started();
     cluster.replies.clear();
     let who = cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
@@ -720,7 +720,7 @@ fn a_request_too_large_for_the_ring_is_refused_at_once_and_nothing_waits_for_it(
 }
 
 #[test]
-fn no_name_is_the_local_node_in_a_query_as_in_an_update() {
+fn empty_node_name_means_the_local_node_in_queries_and_updates() {
     let mut cluster = started();
     let who = cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "ping", "100")]);
@@ -747,7 +747,7 @@ fn failure(response: &Response) -> &str {
 
 /// An older node may join while a message that it does not support is in flight.
 #[test]
-fn what_not_all_members_can_read_is_ignored_and_nothing_waits_for_it() {
+fn message_unsupported_by_a_member_is_ignored_and_not_awaited() {
     let mut cluster = started();
     cluster.version = PROTOCOL.lowest - 1;
     cluster.view(&[1, 2, 3]);
@@ -764,7 +764,7 @@ fn what_not_all_members_can_read_is_ignored_and_nothing_waits_for_it() {
 
 /// Replies wait for the ring, which may stall for a while.
 #[test]
-fn answers_that_wait_for_the_ring_are_bounded() {
+fn pending_replies_are_bounded() {
     let mut cluster = started();
     let who = || cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
     cluster.replies.clear();
@@ -779,7 +779,7 @@ fn answers_that_wait_for_the_ring_are_bounded() {
 }
 
 #[test]
-fn a_resource_that_an_operator_fails_counts_as_failed() {
+fn injected_resource_failure_counts_as_a_failure() {
     let mut cluster = started();
     let who = || cib_store::Who { user: "root".into(), client: "t".into(), ..Default::default() };
     let fail = |cluster: &mut Cluster, node: &str| {

@@ -46,7 +46,7 @@ fn nodes_without_a_configured_name_are_called_by_their_host_names() {
 }
 
 #[test]
-fn of_two_hosts_with_the_same_name_one_leaves_and_says_why() {
+fn duplicate_host_name_makes_one_node_leave_with_a_reason() {
     let mut cluster = cluster(["alpha", "alpha", "gamma"]);
     cluster.view(&[1, 2, 3]);
     cluster.run(100);
@@ -58,7 +58,7 @@ fn of_two_hosts_with_the_same_name_one_leaves_and_says_why() {
 }
 
 #[test]
-fn a_member_that_is_lost_before_it_has_told_its_name_holds_nobody_up() {
+fn member_lost_before_announcing_its_name_does_not_block_the_view() {
     let mut cluster = cluster(["alpha", "beta", "gamma"]);
     cluster.view(&[1, 2, 3]);
     // Drop node 3's undelivered messages.

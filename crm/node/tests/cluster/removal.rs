@@ -64,7 +64,7 @@ fn a_node_that_was_stopped_is_forgotten_when_it_is_removed() {
 
 /// The node may have kept running while all others restarted.
 #[test]
-fn a_removed_node_that_nobody_has_seen_is_forgotten_only_by_an_operator() {
+fn unseen_removed_node_is_forgotten_only_by_an_operator() {
     let mut cluster = Cluster::new(planner);
     cluster.view(&[1, 2]);
     cluster.run(100);

@@ -106,7 +106,7 @@ fn node_names_are_not_case_sensitive() {
 }
 
 #[test]
-fn a_confirmation_counts_for_the_node_in_any_case_and_for_no_unknown_name() {
+fn fencing_confirmation_ignores_case_and_rejects_unknown_nodes() {
     let mut cluster = with_version(PROTOCOL.highest);
     cluster.fence_works = false;
     cluster.crash(1);

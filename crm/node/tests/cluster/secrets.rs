@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_secret_is_kept_by_all_members_before_the_tool_is_answered() {
+fn secret_is_stored_on_all_members_before_the_reply() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
@@ -17,7 +17,7 @@ fn a_secret_is_kept_by_all_members_before_the_tool_is_answered() {
 }
 
 #[test]
-fn a_secret_that_not_all_members_keep_is_an_error_that_names_them() {
+fn secret_error_names_the_members_that_failed_to_store_it() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     (cluster.disk_full, cluster.disk_hangs) = (Some(NodeId(2)), Some(NodeId(3)));
     cluster.view(&[1, 2, 3]);
@@ -33,7 +33,7 @@ fn a_secret_that_not_all_members_keep_is_an_error_that_names_them() {
 
 /// The reply of a member that was briefly in another view may have been lost.
 #[test]
-fn a_secret_does_not_wait_for_members_that_come_back() {
+fn secret_change_does_not_wait_for_rejoining_members() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     cluster.disk_hangs = Some(NodeId(3));
     cluster.view(&[1, 2, 3]);
@@ -79,7 +79,7 @@ fn with_a_secret() -> Cluster {
 }
 
 #[test]
-fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
+fn rejoining_node_gets_the_newest_secret_before_any_start() {
     let mut cluster = with_a_secret();
     cluster.set_secret_to("root", "before");
     cluster.run(300);
@@ -159,7 +159,7 @@ fn a_disk_that_hangs_does_not_keep_the_members_from_joining() {
 /// The first value is set through a node whose clock is ahead, the second through another node while the
 /// third is absent.
 #[test]
-fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
+fn last_secret_change_wins_despite_clock_skew() {
     let mut cluster = with_a_secret();
     let hour_ahead = 1_700_000_000_000 + 3_600_000;
     cluster.input(NodeId(1), Input::Clock { wall_ms: hour_ahead, zone_s: 0 });

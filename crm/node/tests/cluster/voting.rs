@@ -40,7 +40,7 @@ fn configure(cluster: &mut Cluster, nodes: &[u32], votes_only: &[u32]) {
 }
 
 #[test]
-fn the_others_do_not_wait_for_a_node_that_only_votes_nor_know_it() {
+fn vote_only_node_is_hidden_from_the_other_members() {
     let mut cluster = with_voter(1);
     let is_known = |cluster: &Cluster| {
         let kinds = ["node", "node_state"];
@@ -62,7 +62,7 @@ const ALERTS: &str =
 
 /// Without its vote, the next loss may cost the quorum.
 #[test]
-fn alert_agents_are_called_when_a_node_that_only_votes_is_lost_and_when_it_is_back() {
+fn vote_only_node_loss_and_return_raise_alerts() {
     let mut cluster = with_voter(3);
     let target = cib_store::Target::Section("configuration".into());
     cluster.input(NodeId(1), root(cib_store::Operation::Create { target, xml: ALERTS.into() }));
@@ -83,7 +83,7 @@ fn alert_agents_are_called_when_a_node_that_only_votes_is_lost_and_when_it_is_ba
 }
 
 #[test]
-fn nor_if_all_have_nothing_but_addresses() {
+fn vote_only_node_is_hidden_when_nodes_have_only_addresses() {
     let mut cluster = Cluster::new(start);
     cluster.hosts = Some(["alpha", "beta", "gamma"]);
     cluster.votes_only = [NodeId(3)].into();
@@ -98,7 +98,7 @@ fn nor_if_all_have_nothing_but_addresses() {
 }
 
 #[test]
-fn a_node_that_only_votes_tells_tools_so_and_leaves_at_once() {
+fn vote_only_node_reports_its_role_and_leaves_immediately() {
     let mut cluster = with_voter(3);
     cluster.replies.clear();
     cluster.input(NodeId(3), root(cib_store::Operation::query_all()));
@@ -111,7 +111,7 @@ fn a_node_that_only_votes_tells_tools_so_and_leaves_at_once() {
 
 /// The node has the old `corosync.conf`, and would otherwise become the DC.
 #[test]
-fn a_node_that_does_not_know_that_it_only_votes_is_told_before_it_can_act() {
+fn misconfigured_vote_only_node_is_notified_before_it_can_act() {
     let mut cluster = Cluster::new(start);
     cluster.votes_only = [NodeId(1)].into();
     [2, 3].into_iter().for_each(|n| cluster.boot(n));
@@ -123,7 +123,7 @@ fn a_node_that_does_not_know_that_it_only_votes_is_told_before_it_can_act() {
 }
 
 #[test]
-fn a_node_that_is_told_that_it_only_votes_stops_what_it_runs_and_leaves() {
+fn node_notified_as_vote_only_stops_its_resources_and_leaves() {
     let mut cluster = started();
     cluster.log.clear();
     cluster.votes_only = [NodeId(1)].into();
@@ -137,7 +137,7 @@ fn a_node_that_is_told_that_it_only_votes_stops_what_it_runs_and_leaves() {
 }
 
 #[test]
-fn a_node_that_was_more_before_is_forgotten_once_it_says_that_it_runs_nothing() {
+fn converted_vote_only_node_is_forgotten_once_it_runs_nothing() {
     let mut cluster = Cluster::new(planner);
     cluster.view(&[1, 2]);
     cluster.run(100);
@@ -153,7 +153,7 @@ fn a_node_that_was_more_before_is_forgotten_once_it_says_that_it_runs_nothing() 
 
 /// Happens when an older configuration is restored. The node would otherwise be fenced as unseen.
 #[test]
-fn a_node_that_only_votes_is_removed_from_the_cib_again() {
+fn vote_only_node_is_removed_from_the_cib_again() {
     let mut cluster = with_voter(3);
     // This also applies to a node that is added at runtime.
     remove_third(&mut cluster);
@@ -176,7 +176,7 @@ fn a_node_that_only_votes_is_removed_from_the_cib_again() {
 }
 
 #[test]
-fn a_node_that_only_voted_joins_as_soon_as_it_is_configured_to() {
+fn vote_only_node_joins_once_configured_as_a_full_member() {
     let mut cluster = with_voter(3);
     assert!(cluster.cib(3).find_id("r").is_none());
     configure(&mut cluster, &[1, 2, 3], &[]);

@@ -47,7 +47,7 @@ fn a_lost_node_counts_as_fenced_once_its_watchdog_must_have_restarted_it() {
 
 /// `systole stonith create watchdog fence_watchdog`.
 #[test]
-fn watchdogs_fence_as_a_configured_device_only_if_they_are_relied_on() {
+fn watchdog_device_fences_only_if_watchdog_fencing_is_enabled() {
     for (timeout, recovered) in [("0", false), ("-1", true)] {
         let mut cluster = started();
         let device = "<primitive id='watchdog' class='stonith' type='fence_watchdog'/>";
@@ -59,7 +59,7 @@ fn watchdogs_fence_as_a_configured_device_only_if_they_are_relied_on() {
 }
 
 #[test]
-fn a_watchdog_proves_nothing_about_a_node_that_was_never_seen_with_one() {
+fn watchdog_fencing_fails_for_a_node_never_seen_with_a_watchdog() {
     let mut cluster = Cluster::new(planner);
     cluster.crash(1);
     cluster.view(&[2, 3]);
@@ -80,7 +80,7 @@ fn a_watchdog_proves_nothing_about_a_node_that_was_never_seen_with_one() {
 }
 
 #[test]
-fn a_watchdog_proves_nothing_about_a_node_that_may_have_quorum() {
+fn watchdog_fencing_fails_for_a_node_that_may_have_quorum() {
     let mut cluster = started();
     rely_on_watchdogs(&mut cluster, "5s");
     cluster.is_sole = false;
@@ -91,7 +91,7 @@ fn a_watchdog_proves_nothing_about_a_node_that_may_have_quorum() {
 }
 
 #[test]
-fn a_node_without_quorum_may_live_only_if_it_runs_nothing() {
+fn node_without_quorum_feeds_its_watchdog_only_if_it_runs_nothing() {
     let mut cluster = started();
     let lives = |cluster: &Cluster, n: u32| cluster.nodes[&NodeId(n)].may_live(false);
     assert!(lives(&cluster, 1) && lives(&cluster, 2));
@@ -105,7 +105,7 @@ fn a_node_without_quorum_may_live_only_if_it_runs_nothing() {
 
 /// The daemon then exits. The watchdog stays armed if [`Exit::needs_restart`].
 #[test]
-fn after_a_fatal_error_a_node_may_live_only_if_it_can_stop_what_it_runs() {
+fn watchdog_is_fed_after_a_fatal_error_only_if_resources_can_stop() {
     for (code, stops) in [(crm_executor::code::OK, true), (crm_executor::code::ERROR, false)] {
         let mut cluster = started();
         let now = cluster.now();
@@ -135,7 +135,7 @@ fn after_a_fatal_error_a_node_may_live_only_if_it_can_stop_what_it_runs() {
 /// Otherwise the node would run without a working disk for as long as a resource cannot be stopped. The
 /// watchdog stays armed for this exit too.
 #[test]
-fn a_node_that_cannot_write_leaves_in_the_end_though_something_still_runs() {
+fn node_that_cannot_write_eventually_leaves_with_running_resources() {
     let mut cluster = started();
     set_option(&mut cluster, "shutdown-escalation", "5s");
     cluster.planner = |_, _| plan(vec![]);

@@ -94,7 +94,7 @@ fn attributes_without_a_node_are_those_of_the_remote_node() {
 }
 
 #[test]
-fn the_fencing_history_is_in_the_order_of_time() {
+fn fencing_history_is_chronological() {
     let (response, _) = play(Request::FencingHistory);
     let Response::Fencing(records) = response else { panic!("{response:?}") };
     let known: Vec<_> = records.iter().map(|(record, at_s)| (&*record.target, *at_s)).collect();
@@ -102,7 +102,7 @@ fn the_fencing_history_is_in_the_order_of_time() {
 }
 
 #[test]
-fn what_pacemaker_cannot_do_is_refused_with_the_remedy() {
+fn unsupported_request_is_rejected_with_a_hint() {
     for request in [
         Request::Subscribe,
         Request::Cib { operation: Operation::Transaction(vec![]), force: false },

@@ -18,7 +18,7 @@ fn resource() -> Resource {
 }
 
 #[test]
-fn an_order_is_written_as_pacemaker_reads_it() {
+fn execute_request_matches_pacemakers_format() {
     let command = Command::Execute(execution());
     let request = Request { id: 3, token: "abc".into(), command };
     let expected = "<lrmd_command t=\"lrmd\" lrmd_async_id=\"abc\" lrmd_op=\"lrmd_rsc_exec\" \
@@ -31,7 +31,7 @@ fn an_order_is_written_as_pacemaker_reads_it() {
 }
 
 #[test]
-fn a_result_of_pacemaker_is_understood() {
+fn parses_a_pacemaker_result() {
     let text = "<lrmd_notify lrmd_origin=\"send_cmd_complete_notify\" lrmd_timeout=\"20000\" \
         lrmd_rsc_interval=\"0\" lrmd_rsc_start_delay=\"0\" lrmd_exec_rc=\"5\" \
         lrmd_exec_op_status=\"7\" lrmd_callid=\"9\" lrmd_rsc_deleted=\"0\" lrmd_run_time=\"12\" \
@@ -49,7 +49,7 @@ fn a_result_of_pacemaker_is_understood() {
 }
 
 #[test]
-fn a_node_that_does_not_tell_its_version_has_the_oldest_one() {
+fn missing_protocol_version_defaults_to_the_oldest() {
     let text = "<lrmd_reply lrmd_op=\"register\" lrmd_clientid=\"t\" lrmd_rc=\"0\" \
                 lrmd_remote_msg_id=\"1\" lrmd_remote_msg_type=\"reply\"/>";
     let Ok(Answer::Reply(Reply { body: Body::Registered { protocol, .. }, .. })) =
@@ -61,7 +61,7 @@ fn a_node_that_does_not_tell_its_version_has_the_oldest_one() {
 }
 
 #[test]
-fn every_request_is_read_as_it_was_written() {
+fn requests_round_trip() {
     let message = Doc::parse("<attrd_update task=\"update\"/>").unwrap();
     let text = |text: &str| text.to_owned();
     let commands = [
@@ -96,7 +96,7 @@ fn every_request_is_read_as_it_was_written() {
 }
 
 #[test]
-fn every_answer_is_read_as_it_was_written() {
+fn answers_round_trip() {
     let reply = |body| Answer::Reply(Reply { to: 2, call: 9, result: -71, body });
     let message = Doc::new("cib_command");
     let (session, client, user) = ("s".to_owned(), "cibadmin".to_owned(), "root".to_owned());
@@ -147,7 +147,7 @@ fn every_answer_is_read_as_it_was_written() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn error_names_the_missing_attribute() {
     for (text, expected) in [
         ("<a>", "it sent a message that is not XML (line 1, column 4: "),
         ("<a/>", "it sent a message <a> without a valid lrmd_remote_msg_type"),
@@ -168,7 +168,7 @@ fn what_is_missing_is_named() {
 
 /// As Pacemaker 2.1.5 sends it.
 #[test]
-fn a_result_can_be_read_although_what_the_agent_says_is_not_escaped() {
+fn parses_a_result_with_unescaped_agent_output() {
     let text = "<lrmd_notify lrmd_timeout=\"20000\" lrmd_rsc_interval=\"0\" lrmd_exec_rc=\"1\" \
                 lrmd_exec_op_status=\"0\" lrmd_callid=\"9\" lrmd_op=\"lrmd_rsc_exec\" \
                 lrmd_rsc_id=\"web\" lrmd_rsc_action=\"start\" lrmd_rsc_userdata_str=\"17\" \

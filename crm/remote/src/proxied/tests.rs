@@ -14,7 +14,7 @@ fn text(doc: &Doc) -> String {
 }
 
 #[test]
-fn what_pacemakers_attrd_updater_sends_is_understood() {
+fn parses_attrd_updater_requests() {
     let sent =
         doc("<create_attrd_op t='attrd' src='attrd_updater' attr_name='ping' task='update' \
          attr_value='100' attr_dampening='5s' attr_is_remote='1' attr_is_private='0'/>");
@@ -31,7 +31,7 @@ fn what_pacemakers_attrd_updater_sends_is_understood() {
 }
 
 #[test]
-fn only_a_refusal_counts_as_one() {
+fn only_a_rejection_is_treated_as_an_error() {
     for (text, status) in [
         ("<ack function='attrd_client_update' line='1' status='112'/>", Some(0)),
         ("<ack function='crmd_remote_proxy_cb' line='1'/>", Some(0)),
@@ -44,7 +44,7 @@ fn only_a_refusal_counts_as_one() {
 }
 
 #[test]
-fn requests_to_the_attribute_manager_are_read_as_they_were_written() {
+fn attribute_requests_round_trip() {
     let update = |change, dampening| attributes::Request::Update {
         update: Update {
             dampening,
@@ -84,7 +84,7 @@ fn requests_to_the_attribute_manager_are_read_as_they_were_written() {
 }
 
 #[test]
-fn what_pacemakers_cibadmin_sends_is_understood() {
+fn parses_cibadmin_requests() {
     let sent =
         doc("<cib_command __name__='cib_command' t='cib' cib_async_id='x' cib_op='cib_modify' \
          cib_section='nodes' cib_callid='2' cib_callopt='4104'><cib_calldata><node id='1'/>\
@@ -102,7 +102,7 @@ fn what_pacemakers_cibadmin_sends_is_understood() {
 }
 
 #[test]
-fn operations_on_the_cib_are_read_as_they_were_written() {
+fn cib_operations_round_trip() {
     let xpath = || Target::XPath("//node[@id=\"1\"]".into());
     let xml = || "<node id=\"1\"/>".to_owned();
     let section = || Target::Section("nodes".into());
@@ -140,7 +140,7 @@ fn operations_on_the_cib_are_read_as_they_were_written() {
 }
 
 #[test]
-fn a_refusal_is_known_by_pacemakers_number_and_read_as_the_same() {
+fn errors_round_trip_with_pacemakers_codes() {
     for (kind, number) in [
         (ErrorKind::NoSuchItem, -6),
         (ErrorKind::Denied, -13),
@@ -164,7 +164,7 @@ fn a_refusal_is_known_by_pacemakers_number_and_read_as_the_same() {
 }
 
 #[test]
-fn what_the_controller_says_about_a_node_is_understood() {
+fn parses_controller_node_info() {
     let reply = doc("<create_reply_adv origin='x' t='crmd' version='3.16.2' subt='response' \
          reference='1' crm_task='node-info' crm_sys_to='s' crm_sys_from='crmd' src='n1'><crm_xml>\
          <node crm_subsystem='crmd' have-quorum='true' id='r1' uname='r1' crmd='member' \
@@ -177,7 +177,7 @@ fn what_the_controller_says_about_a_node_is_understood() {
 }
 
 #[test]
-fn the_controllers_messages_are_read_as_they_were_written() {
+fn controller_messages_round_trip() {
     use controller::{Answer, Command, Member, Reply, Request};
     let text = |text: &str| text.to_owned();
     for command in [
@@ -204,7 +204,7 @@ fn the_controllers_messages_are_read_as_they_were_written() {
 }
 
 #[test]
-fn the_fencers_history_is_read_as_it_was_written() {
+fn fencing_history_round_trips() {
     let text = |text: &str| text.to_owned();
     for request in [
         fencer::Request::Register { client: text("crm_mon") },
@@ -235,7 +235,7 @@ fn the_fencers_history_is_read_as_it_was_written() {
 }
 
 #[test]
-fn frames_survive_the_tunnel_and_nonsense_is_none() {
+fn tunnelled_frames_round_trip_and_garbage_is_rejected() {
     let frame: Vec<u8> = (0..=255).collect();
     assert_eq!(own::unwrap(own::wrap(&frame).root()), Some(frame));
     assert_eq!(own::unwrap(own::wrap(&[]).root()), Some(vec![]));
@@ -247,7 +247,7 @@ fn frames_survive_the_tunnel_and_nonsense_is_none() {
 }
 
 #[test]
-fn a_cluster_node_does_not_take_itself_for_the_remote_one() {
+fn proxied_requests_refer_to_the_remote_node() {
     let updates = vec![Update::set("", "a", "1"), Update::set("n1", "a", "1")];
     let Ok(Request::UpdateAttributes(updates)) =
         own::from_node(Request::UpdateAttributes(updates), "r1")

@@ -119,7 +119,7 @@ impl Rig {
 }
 
 #[test]
-fn a_call_is_answered_with_its_number_and_reported_once_it_has_ended() {
+fn call_is_acknowledged_with_its_id_and_reported_when_done() {
     let mut rig = Rig::connected();
     let call = rig.execute("start", 0);
     assert_eq!(call, 1);
@@ -184,7 +184,7 @@ fn a_cancelled_monitor_is_reported_once_when_it_has_ended() {
 }
 
 #[test]
-fn monitors_go_on_while_the_connection_moves_and_end_with_the_last_one() {
+fn monitors_survive_a_connection_move_and_end_with_the_last_connection() {
     let mut rig = Rig::connected();
     rig.execute("monitor", 100);
     rig.ends(0);
@@ -224,7 +224,7 @@ fn the_daemon_ends_once_the_cluster_has_stopped_its_resources() {
 }
 
 #[test]
-fn the_daemon_does_not_wait_for_a_cluster_that_is_not_there_or_says_no() {
+fn shutdown_does_not_wait_for_an_absent_or_declining_cluster() {
     let mut alone = Rig::new();
     alone.input(Input::End);
     assert_eq!(alone.exit, Some(true));
@@ -256,7 +256,7 @@ fn a_cluster_that_relies_on_a_watchdog_here_gets_its_resources_stopped() {
 }
 
 #[test]
-fn the_state_to_begin_in_is_told_only_until_the_node_is_at_work() {
+fn start_state_is_sent_only_until_the_first_agent_call() {
     let mut rig = Rig::connected();
     rig.service.start_state = Some("standby".to_owned());
     let told = |rig: &mut Rig| {

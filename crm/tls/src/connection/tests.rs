@@ -50,7 +50,7 @@ async fn connected(
 }
 
 #[tokio::test]
-async fn messages_of_any_size_arrive_with_a_key_as_long_as_pacemaker_makes_it() {
+async fn messages_of_any_size_arrive_with_a_4096_byte_key() {
     let folder = tempfile::tempdir().unwrap();
     let access = with_key(&key(&folder, 7, 4096), "");
     let (client, server) = connected(&access, &access).await;
@@ -116,7 +116,7 @@ async fn a_revoked_certificate_is_refused_by_either_side_even_with_the_key() {
 }
 
 #[tokio::test]
-async fn what_a_node_lacks_is_named_with_the_remedy() {
+async fn missing_credentials_are_reported_with_a_hint() {
     let folder = tempfile::tempdir().unwrap();
     let missing = with_key(&folder.path().join("none"), "");
     let (client, server) = connected(&missing, &missing).await;
@@ -127,7 +127,7 @@ async fn what_a_node_lacks_is_named_with_the_remedy() {
 }
 
 #[tokio::test]
-async fn who_does_not_speak_tls_is_recognized() {
+async fn non_tls_peer_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let access = with_key(&key(&folder, 7, 256), "");
     let (stream, mut peer) = pair().await;
@@ -145,7 +145,7 @@ async fn who_does_not_speak_tls_is_recognized() {
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_read_is_given_up() {
+async fn peer_that_does_not_read_is_disconnected() {
     let folder = tempfile::tempdir().unwrap();
     let access = with_key(&key(&folder, 7, 256), "");
     let (client, server) = connected(&access, &access).await;

@@ -15,7 +15,7 @@ fn stories(test: &mut Test, effects: Vec<Effect>) -> Vec<String> {
 }
 
 #[test]
-fn the_dc_tells_the_story_of_each_absence() {
+fn dc_broadcasts_the_timeline_of_each_outage() {
     let mut test = Test::with_patience(1, Duration::from_secs(3));
     test.seen = vec![Seen { node: NodeId(3), down: false }];
     let effects = test.view(&[(1, 1), (2, 2)]);
@@ -42,7 +42,7 @@ fn the_dc_tells_the_story_of_each_absence() {
 
 /// A DC that was only paused may keep its role, but has not observed its own outage.
 #[test]
-fn a_dc_that_returns_is_told_of_its_own_absence() {
+fn returning_dc_learns_of_its_own_outage() {
     let mut test = Test::new(1);
     let absence = crm_history::Absence {
         node: "n1".into(),

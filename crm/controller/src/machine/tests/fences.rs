@@ -44,7 +44,7 @@ fn a_dc_that_is_being_fenced_leaves_the_others_to_the_next_one() {
 }
 
 #[test]
-fn plans_wait_for_a_missing_node_until_it_returns_or_is_off_or_the_patience_is_over() {
+fn planning_waits_for_the_grace_period_of_a_missing_node() {
     let asks = |effects: &[Effect]| {
         effects.iter().any(|e| matches!(e, Effect::CheckPower { target, .. } if target == "n3"))
     };
@@ -84,7 +84,7 @@ fn fencing_the_third() -> (Test, u64) {
 }
 
 #[test]
-fn a_fence_that_was_given_up_is_tried_again_when_a_resource_fails() {
+fn exhausted_fencing_is_retried_after_a_resource_failure() {
     let (mut test, ticket) = fencing_the_third();
     test.handle(Input::Options(Options { fencing_attempts: 1, ..Options::default() }));
     let Input::Fenced(fenced) = third_is_fenced(ticket) else { unreachable!() };
@@ -114,7 +114,7 @@ fn third_is_fenced(ticket: u64) -> Input {
 /// Fencing of an earlier incarnation kills the one that has just joined, its *on* boots the next one, which a
 /// second fencing would kill, and so on.
 #[test]
-fn a_node_lost_while_its_fence_is_under_way_may_return_before_it_is_fenced_again() {
+fn node_lost_during_fencing_gets_a_grace_period_before_the_next_fencing() {
     for returns in [true, false] {
         let (mut test, ticket) = fencing_the_third();
         test.nobody_new = false;
@@ -145,7 +145,7 @@ fn a_node_lost_while_its_fence_is_under_way_may_return_before_it_is_fenced_again
 
 /// Otherwise the node would be fenced forever, because it can never send its join message.
 #[test]
-fn a_node_that_was_back_for_a_moment_without_greeting_is_fenced_once_more_at_most() {
+fn node_that_rejoined_briefly_without_hello_is_fenced_at_most_once_more() {
     let (mut test, ticket) = fencing_the_third();
     test.view += 1;
     test.handle(Input::View(View {
@@ -166,7 +166,7 @@ fn a_node_that_was_back_for_a_moment_without_greeting_is_fenced_once_more_at_mos
 }
 
 #[test]
-fn a_fence_of_a_life_that_was_back_for_a_while_counts_if_that_life_has_said_so() {
+fn fencing_counts_if_the_rejoined_node_announced_the_same_incarnation() {
     let (mut test, ticket) = fencing_the_third();
     test.nobody_new = false;
     test.view(&[(1, 1), (2, 2), (3, 3)]);
@@ -241,7 +241,7 @@ pub(super) fn holds(effects: &[Effect]) -> Vec<(u32, &str)> {
 }
 
 #[test]
-fn a_member_is_not_fenced_for_what_has_had_others_fenced_in_vain() {
+fn fence_limit_blocks_a_resource_that_got_other_nodes_fenced() {
     let reason = Some(crm_graph::failed_there("db:1"));
     let mut test = with_two_fences_of_members();
     let effects = test.handle(fencing_for(1, &["n2"], reason.clone()));
@@ -255,7 +255,7 @@ fn a_member_is_not_fenced_for_what_has_had_others_fenced_in_vain() {
 
 /// A member ignores the DC of an earlier view. The fencing would stay planned and block every start.
 #[test]
-fn a_member_is_told_again_in_a_new_view_what_is_blocked_there() {
+fn block_is_broadcast_again_in_a_new_view() {
     let mut test = with_two_fences_of_members();
     assert_eq!(holds(&fence_for_db(&mut test, "n2")), [(2, "db")]);
     test.view(&[(1, 1), (2, 2), (3, 3)]);
@@ -263,7 +263,7 @@ fn a_member_is_told_again_in_a_new_view_what_is_blocked_there() {
 }
 
 #[test]
-fn a_node_that_is_lost_or_to_be_fenced_for_another_reason_always_is() {
+fn fence_limit_does_not_apply_to_lost_nodes_or_other_reasons() {
     let failed = Some(crm_graph::failed_there("db"));
     let mut test = with_two_fences_of_members();
     test.view(&[(1, 1), (2, 2)]);
@@ -279,7 +279,7 @@ fn a_node_that_is_lost_or_to_be_fenced_for_another_reason_always_is() {
 }
 
 #[test]
-fn a_dc_that_waits_for_its_own_fence_announces_those_of_others_once() {
+fn dc_awaiting_its_own_fencing_announces_other_fencing_once() {
     let mut test = Test::new(1);
     let announced = |effects: &[Effect]| {
         let is_it = |e: &&Effect| matches!(e, Effect::Broadcast(Message::MemberFence(_)));
@@ -295,7 +295,7 @@ fn a_dc_that_waits_for_its_own_fence_announces_those_of_others_once() {
 }
 
 #[test]
-fn whoever_is_the_dc_next_knows_which_members_were_fenced() {
+fn next_dc_inherits_the_fencing_records() {
     let mut test = Test::new(1);
     let effects = test.handle(fencing_for(1, &["n2"], Some(crm_graph::failed_there("db"))));
     let said = |effect: &Effect| match effect {
@@ -315,7 +315,7 @@ fn whoever_is_the_dc_next_knows_which_members_were_fenced() {
 }
 
 #[test]
-fn a_dc_that_is_being_unfenced_has_others_unfenced_too_and_records_with_what() {
+fn dc_being_unfenced_also_unfences_others_and_records_the_devices() {
     let mut test = Test::new(1);
     let Input::Planned { plan, result: Ok(mut transition), input } = fencing(1, &["n1", "n2"])
     else {
@@ -349,7 +349,7 @@ fn a_dc_that_is_being_unfenced_has_others_unfenced_too_and_records_with_what() {
 
 /// The confirmation may race with a membership change, so that the CIB does not have it yet.
 #[test]
-fn a_confirmed_fence_is_known_as_long_as_all_members_have_heard_of_it() {
+fn fencing_confirmation_holds_while_all_members_have_received_it() {
     for (nobody_new, expected) in [(true, Presence::Fenced), (false, LOST)] {
         let mut test = Test::new(1);
         test.seen = vec![Seen { node: NodeId(3), down: false }];
@@ -372,7 +372,7 @@ fn a_confirmed_fence_is_known_as_long_as_all_members_have_heard_of_it() {
 
 /// The new daemon becomes a member before its join message arrives, and is lost before or after that.
 #[test]
-fn a_fence_that_is_confirmed_when_the_node_is_back_says_nothing_of_its_new_incarnation() {
+fn late_fencing_confirmation_does_not_cover_the_new_incarnation() {
     for (heard, back) in [(true, true), (false, true), (false, false)] {
         let mut test = Test::new(1);
         test.seen = vec![Seen { node: NodeId(3), down: false }];

@@ -5,7 +5,7 @@ use super::*;
 /// Resources left running by an earlier daemon are probed once, as soon as this node has joined. Those that
 /// are no longer configured would otherwise never be found and stopped.
 #[test]
-fn what_an_earlier_daemon_left_running_is_probed_for_once() {
+fn resources_left_by_an_earlier_daemon_are_probed_once() {
     let mut test = Test::new(2);
     let agent = operation("start").agent;
     test.controller.cluster.setup.left_running =
@@ -43,7 +43,7 @@ fn what_an_earlier_daemon_left_running_is_probed_for_once() {
 
 /// A member that never sends its join message blocks the election, so the log must name it.
 #[test]
-fn a_member_that_does_not_greet_is_named_ever_less_often() {
+fn member_without_hello_is_logged_with_backoff() {
     let mut test = Test::new(2);
     let members = vec![NodeId(1), NodeId(2), NodeId(3)];
     let transitional_members = members.clone();
@@ -77,7 +77,7 @@ fn a_member_that_does_not_greet_is_named_ever_less_often() {
 
 /// While the cluster forms, nothing is started, and the operator needs to see why.
 #[test]
-fn what_a_forming_cluster_waits_for_is_known() {
+fn forming_cluster_reports_why_it_is_waiting() {
     let mut test = Test::new(2);
     assert_eq!(test.controller.waits_for(), None);
     let members = vec![NodeId(1), NodeId(2)];
@@ -107,7 +107,7 @@ fn what_a_forming_cluster_waits_for_is_known() {
 
 /// The cluster cannot ignore a member that may still execute earlier requests, so it is evicted.
 #[test]
-fn a_member_that_does_not_greet_in_time_has_to_leave() {
+fn member_that_misses_the_join_timeout_is_evicted() {
     let in_view_without_greeting = |local| {
         let mut test = Test::new(local);
         test.controller.cluster.options.fences_pending = true;
@@ -157,7 +157,7 @@ fn a_member_that_does_not_greet_in_time_has_to_leave() {
 
 /// Otherwise something could be started there before the node is in standby.
 #[test]
-fn a_node_that_starts_in_standby_says_so_before_plans_are_made_with_it() {
+fn standby_start_state_is_recorded_before_planning() {
     let mut test = Test::new(2);
     test.controller.cluster.setup.start_standby = Some(true);
     let all = [(1, 1), (2, 2), (3, 3)];

@@ -5,7 +5,7 @@ use super::*;
 /// The target probed the resource with a clock that is an hour ahead. By the source's clock the migration
 /// would precede the probe, and a plan would conclude that the resource has not arrived.
 #[test]
-fn a_migration_is_later_than_what_its_target_did_before_whatever_the_clocks_say() {
+fn migration_is_dated_after_the_targets_operations_despite_clock_skew() {
     let mut test = Test::new(2);
     let report = |operation, started| Report {
         operation,
@@ -49,7 +49,7 @@ fn the_target_of_a_migration_expects_the_resource_with_its_parameters() {
 
 /// Otherwise a queued migration would arrive at a host that does not expect it.
 #[test]
-fn a_node_that_is_lost_or_was_away_is_not_a_target_of_what_has_not_begun() {
+fn queued_migrations_to_a_lost_or_rejoined_node_are_cancelled() {
     let lost_target = |effects: &[Effect]| {
         let node = "n3".to_owned();
         effects.contains(&Effect::Execute(crm_executor::Input::TargetLost { node }))
@@ -63,7 +63,7 @@ fn a_node_that_is_lost_or_was_away_is_not_a_target_of_what_has_not_begun() {
 }
 
 #[test]
-fn what_may_have_arrived_from_a_lost_node_is_looked_for_again() {
+fn migration_from_a_lost_node_is_reprobed() {
     let busy = [Underway::of_operation(&operation("migrate_to"), "n1", false)];
     assert!(Test::migrating().tells_with(&[(1, 1), (2, 2)], &busy), "its source goes on");
     assert!(!Test::migrating().tells(&[(1, 1), (2, 2)]), "its source has ended it unheard");
@@ -73,7 +73,7 @@ fn what_may_have_arrived_from_a_lost_node_is_looked_for_again() {
 
 /// Only the source's history records the resource's location until the target has done its part.
 #[test]
-fn what_was_heard_to_have_ended_is_looked_for_once_its_source_is_gone() {
+fn finished_migrate_to_is_reprobed_once_its_source_is_lost() {
     let ended = || {
         let mut test = Test::migrating();
         test.hear(1, has_ended("n1", operation("migrate_to")));
@@ -93,7 +93,7 @@ fn what_was_heard_to_have_ended_is_looked_for_once_its_source_is_gone() {
 }
 
 #[test]
-fn what_has_arrived_is_known_whatever_becomes_of_its_source() {
+fn completed_migration_survives_the_loss_of_its_source() {
     let mut test = Test::migrating();
     test.run("migrate_from", code::OK);
     assert!(test.tells(&[(2, 2), (3, 3)]));
@@ -101,7 +101,7 @@ fn what_has_arrived_is_known_whatever_becomes_of_its_source() {
 
 /// The partitioned source continues the migration, so the resource may arrive after this node has stopped it.
 #[test]
-fn what_was_stopped_while_its_source_was_out_of_reach_is_looked_for_again() {
+fn resource_stopped_while_its_source_was_partitioned_is_reprobed() {
     let mut test = Test::migrating();
     assert!(!test.tells(&[(2, 2)]));
     test.run("stop", code::OK);
@@ -114,7 +114,7 @@ fn what_was_stopped_while_its_source_was_out_of_reach_is_looked_for_again() {
 
 /// Otherwise a plan would start the dependents of `db` before `db` is started again.
 #[test]
-fn a_stop_under_way_is_known_though_the_resource_is_looked_for_again() {
+fn in_flight_stop_is_published_despite_a_reprobe() {
     let mut test = Test::migrating();
     let to = NodeId(2);
     test.hear(
@@ -137,7 +137,7 @@ fn reprobed(effects: &[Effect]) -> Vec<u32> {
 }
 
 #[test]
-fn a_migration_that_no_plan_counts_on_is_probed_for_when_it_has_ended() {
+fn unplanned_migration_is_probed_when_it_ends() {
     let mut test = Test::new(1);
     let mut operation = operation("migrate_to");
     operation.params.push(("CRM_meta_migrate_target".into(), "n2".into()));
@@ -162,7 +162,7 @@ fn migrating_to_2() -> (Test, Message) {
 }
 
 #[test]
-fn what_a_fenced_node_was_migrating_is_probed_for_before_anything_else() {
+fn migration_from_a_fenced_node_is_probed_first() {
     let (mut test, _) = migrating_to_2();
     assert_eq!(reprobed(&test.handle(is_fenced(3, false))), [2]);
     assert_eq!(reprobed(&test.handle(is_fenced(3, false))), [0; 0], "once");
@@ -181,7 +181,7 @@ fn a_restarted_target_is_probed_as_well() {
 }
 
 #[test]
-fn a_migration_begins_when_all_know_of_it() {
+fn migration_starts_only_after_safe_delivery() {
     let (_, migration) = migrating_to_2();
     assert_eq!(migration.guarantee(), Guarantee::Safe);
     let to = NodeId(3);
@@ -191,7 +191,7 @@ fn a_migration_begins_when_all_know_of_it() {
 }
 
 #[test]
-fn what_goes_to_another_node_is_not_doubted_here() {
+fn migration_to_another_node_causes_no_local_reprobe() {
     let mut test = Test::new(2);
     test.run("monitor", code::NOT_RUNNING);
     let mut operation = operation("migrate_to");
@@ -203,7 +203,7 @@ fn what_goes_to_another_node_is_not_doubted_here() {
 
 /// A probe result may predate the request, so the request is repeated.
 #[test]
-fn a_reprobe_that_a_member_may_not_have_heard_of_is_repeated() {
+fn possibly_undelivered_reprobe_is_repeated() {
     let (mut test, _) = migrating_to_2();
     assert_eq!(reprobed(&test.handle(is_fenced(3, false))), [2]);
     assert_eq!(reprobed(&test.view(&[(1, 1), (2, 2)])), [2]);

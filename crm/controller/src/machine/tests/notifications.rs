@@ -34,7 +34,7 @@ fn planned(test: &mut Test, operation: &str, attributes: &[(&str, &str)]) -> Vec
 /// The next plan then sends the notifications that an aborted one did not, even though the promotion has
 /// already ended.
 #[test]
-fn a_promotion_is_recorded_as_untold_until_the_notifications_after_it_are_ordered() {
+fn promotion_is_marked_until_its_post_notifications_are_sent() {
     let mut test = Test::new(1);
     let effects = planned(&mut test, "promote", &[PROMOTES]);
     assert_eq!(untold(&effects, "promote"), Some(true), "{effects:?}");
@@ -53,7 +53,7 @@ fn a_promotion_is_recorded_as_untold_until_the_notifications_after_it_are_ordere
 
 /// A node that republishes its history must preserve the mark.
 #[test]
-fn a_node_knows_what_its_instance_is_yet_to_be_told_of() {
+fn node_tracks_outstanding_notifications_of_its_instance() {
     let mut test = Test::new(2);
     let mut run = |action: &str, params: &[(&str, &str)]| {
         let params = params.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -70,7 +70,7 @@ fn a_node_knows_what_its_instance_is_yet_to_be_told_of() {
 }
 
 #[test]
-fn an_instance_that_is_found_on_a_remote_node_hears_of_an_earlier_promotion() {
+fn instance_found_on_a_remote_node_is_notified_of_an_earlier_promotion() {
     let mut test = Test::new(2);
     let mut run = |action: &str, params: &[(&str, &str)]| {
         let params = params.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));

@@ -59,7 +59,7 @@ fn all_members_know_of_a_start_on_a_remote_node_before_it_begins() {
 }
 
 #[test]
-fn a_new_connection_looks_for_whatever_any_member_has_started_there() {
+fn new_connection_probes_resources_started_by_any_member() {
     let mut test = Test::new(2);
     test.hear(1, ordered(3, operation("start")));
     test.view(&[(1, 1), (2, 2)]);
@@ -114,7 +114,7 @@ fn connect_as_planned(test: &mut Test, now: Instant) -> u32 {
 
 /// There may be hundreds of resources on the remote nodes that a lost member was connected to.
 #[test]
-fn what_is_found_on_a_remote_node_is_planned_for_together_with_its_connection() {
+fn remote_probe_results_share_a_plan_with_the_connection() {
     for answers in [true, false] {
         let mut test = Test::new(1);
         let plan = connect_as_planned(&mut test, NOW);
@@ -129,7 +129,7 @@ fn what_is_found_on_a_remote_node_is_planned_for_together_with_its_connection() 
 
 /// Each clone instance found there may make a member request a plan that repeats the promotion notification.
 #[test]
-fn a_plan_that_a_member_asks_for_waits_for_what_is_found_on_a_remote_node() {
+fn requested_plan_waits_for_remote_probe_results() {
     let mut test = Test::new(1);
     let plan = connect_as_planned(&mut test, NOW);
     test.hear(3, Message::Replan { reason: "db was found".to_owned() });
@@ -151,7 +151,7 @@ fn a_change_of_the_configuration_does_not_delay_the_plan_for_a_new_connection() 
 
 /// Otherwise the node would be asked to stop everything, and be disconnected again.
 #[test]
-fn a_remote_node_that_lost_its_connection_while_it_shut_down_does_not_go_on_with_that() {
+fn remote_node_shutdown_is_cancelled_by_a_lost_connection() {
     let mut test = Test::new(1);
     let plan = test.plans();
     let effects = test.handle(connecting(plan));
@@ -162,7 +162,7 @@ fn a_remote_node_that_lost_its_connection_while_it_shut_down_does_not_go_on_with
 }
 
 #[test]
-fn nobody_hears_how_something_ends_that_was_under_way_when_the_connection_broke() {
+fn in_flight_operations_get_no_result_after_a_disconnect() {
     let mut test = Test::new(2);
     test.connect("start");
     let start = operation("start");
@@ -209,7 +209,7 @@ fn a_remote_node_is_reported_when_it_comes_up_and_when_it_is_gone() {
 
 /// Otherwise the two clusters would take turns fencing the node.
 #[test]
-fn a_remote_node_that_another_cluster_has_taken_is_left_alone_until_somebody_decides() {
+fn remote_node_claimed_by_another_cluster_waits_for_an_operator() {
     let mut test = Test::new(2);
     test.connect("start");
     let (node, reason) = ("far".to_owned(), "another cluster".to_owned());
@@ -224,7 +224,7 @@ fn a_remote_node_that_another_cluster_has_taken_is_left_alone_until_somebody_dec
 
 /// The resource is started there again each time the node returns.
 #[test]
-fn a_remote_node_is_not_fenced_again_and_again_for_what_cannot_be_stopped() {
+fn fence_limit_applies_to_failed_stops_on_a_remote_node() {
     let mut test = Test::new(1);
     let mut fences = 0;
     let effects = loop {
@@ -260,7 +260,7 @@ fn a_remote_node_is_not_fenced_again_and_again_for_what_cannot_be_stopped() {
 
 /// The other members renumber the fencing record once the node is reconnected.
 #[test]
-fn a_member_that_was_away_counts_the_fence_of_a_remote_node_once() {
+fn rejoining_member_counts_remote_node_fencing_once() {
     let all = [(1, 1), (2, 2), (3, 3)];
     let fence = |incarnation| MemberFence {
         target: "far".into(),
@@ -286,7 +286,7 @@ fn a_member_that_was_away_counts_the_fence_of_a_remote_node_once() {
 /// The previous connection host no longer maintains the history, so the fencing would stay planned and block
 /// every start.
 #[test]
-fn whoever_is_connected_to_a_remote_node_next_is_told_what_is_blocked_there() {
+fn block_is_sent_again_to_a_new_connection_host() {
     let mut test = with_two_fences_of_members();
     test.hear(2, has_ended("n2", connection("start")));
     assert_eq!(holds(&fence_for_db(&mut test, "far")), [(2, "db")]);
@@ -296,7 +296,7 @@ fn whoever_is_connected_to_a_remote_node_next_is_told_what_is_blocked_there() {
 }
 
 #[test]
-fn what_is_blocked_on_a_remote_node_is_in_the_history_of_that() {
+fn block_on_a_remote_node_is_recorded_in_its_history() {
     let mut test = Test::new(2);
     test.connect("start");
     test.hear(1, ordered(2, operation("stop")));
@@ -315,7 +315,7 @@ fn what_is_blocked_on_a_remote_node_is_in_the_history_of_that() {
 }
 
 #[test]
-fn a_connection_that_moves_takes_the_history_along_except_for_monitors() {
+fn migrated_connection_keeps_the_history_except_for_monitors() {
     let result = OperationResult {
         call: 7,
         code: code::OK,

@@ -26,7 +26,7 @@ fn fenced(target: &str) -> Record {
 }
 
 #[tokio::test]
-async fn pacemakers_tools_see_what_has_been_fenced() {
+async fn pacemaker_tools_can_read_the_fencing_history() {
     let folder = tempfile::tempdir().unwrap();
     let (mut requests, remote) = ipc::listen(&folder.path().join("socket"), "login").unwrap();
     let (outbound, mut answers) = mpsc::channel(1);

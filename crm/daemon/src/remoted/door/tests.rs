@@ -23,7 +23,7 @@ async fn crowd(door: SocketAddr) -> Vec<TcpStream> {
 }
 
 #[tokio::test]
-async fn noise_at_the_port_keeps_no_cluster_out() {
+async fn garbage_connections_do_not_lock_out_the_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let key = folder.path().join("authkey");
     std::fs::write(&key, "the key of this test").unwrap();
