@@ -1,8 +1,7 @@
 //! Secret parameter values that are stored outside the CIB, as described in `cibsecret(8)`.
 //!
-//! The CIB contains [`MARK`] in place of the value. Every node stores the value in a file that only
-//! root can read, `lrm/secrets/RESOURCE/PARAMETER` in its state folder, and the value's digest
-//! beside it in `PARAMETER.sign`.
+//! The CIB contains [`MARK`] in place of the value. Every node stores the value in a file that only root can
+//! read, `lrm/secrets/RESOURCE/PARAMETER` in its state directory, and the value's digest in `PARAMETER.sign`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -97,7 +96,7 @@ impl Place {
         Ok(Place { resource: resource.to_owned(), parameter: parameter.to_owned() })
     }
 
-    /// The files with the value and with its digest, relative to the folder of all secrets.
+    /// Returns the paths of the value file and the digest file under the secrets directory.
     pub fn files(&self, folder: &Path) -> (PathBuf, PathBuf) {
         let folder = folder.join(&self.resource);
         (folder.join(&self.parameter), folder.join(format!("{}.sign", self.parameter)))
@@ -110,20 +109,19 @@ impl fmt::Display for Place {
     }
 }
 
-/// A change: a new value, or its deletion.
+/// An update or deletion of a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The secret.
     pub place: Place,
     /// The new value; `None` deletes it.
     pub value: Option<Secret>,
 }
 
 impl Change {
-    /// Checks again what the constructors guarantee, as it may have come from a peer.
+    /// Revalidates the constructors' invariants, because the change may come from a peer.
     ///
     /// # Errors
-    /// The problem.
+    /// If the name or the value is invalid.
     pub fn check(&self) -> Result<(), String> {
         Place::new(&self.place.resource, &self.place.parameter)?;
         self.value.as_ref().map_or(Ok(()), |v| Secret::new(v.expose()).map(|_| ()))
@@ -135,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_kept_is_opened_and_what_was_changed_is_not() {
+    fn stored_secret_opens_and_tampered_secret_is_rejected() {
         let secret = Secret::new("pa ss=wörd").unwrap();
         assert_eq!(Secret::open("pa ss=wörd\n", &format!("{}\n", secret.sign())), Ok(secret));
         let other = Secret::new("other").unwrap();
@@ -144,14 +142,14 @@ mod tests {
     }
 
     #[test]
-    fn values_that_agents_could_not_read_are_refused() {
+    fn rejects_values_that_agents_cannot_read() {
         for value in ["", "a\nb", "a ", "lrm://", "a\0", &"x".repeat(VALUE_MAX + 1)] {
             assert!(Secret::new(value).is_err(), "{value:?}");
         }
     }
 
     #[test]
-    fn a_place_is_below_the_folder() {
+    fn secret_path_stays_inside_the_directory() {
         for (resource, parameter) in
             [("..", "p"), ("", "p"), ("a/b", "p"), ("r", ".."), ("r", "a/b"), ("r", "p.sign")]
         {
@@ -162,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_does_not_show_itself() {
+    fn secret_is_redacted_when_formatted() {
         assert_eq!(format!("{:?}", Secret::new("open sesame").unwrap()), "Secret(11 bytes)");
     }
 }

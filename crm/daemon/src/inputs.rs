@@ -1,10 +1,9 @@
-//! The inputs of plans on disk, where other programs look for them: `pe-input-N.bz2`,
-//! `pe-warn-N.bz2` if there was a warning (about a fence, for instance), and `pe-error-N.bz2` if
-//! there was an error. Each series counts from 0 to the maximum that the cluster option sets, then
-//! starts again; `SERIES.last` contains the next number. An input that is identical to the previous
-//! one is not written again: its plan then refers to the same file.
+//! Scheduler inputs on disk, under the names that other programs expect: `pe-input-N.bz2`, `pe-warn-N.bz2`
+//! after a warning (about fencing, for instance), and `pe-error-N.bz2` after an error. Each series counts
+//! from 0 to the maximum set by its cluster option, then wraps; `SERIES.last` contains the next number. An
+//! input that is identical to the previous one is not written again: its plan refers to the same file.
 //!
-//! They contain the complete CIB, so only root and the cluster's user may read them.
+//! The files contain the complete CIB, so only root and the cluster user may read them.
 
 use std::fs;
 use std::io::{self, Write};
@@ -56,7 +55,7 @@ impl Series {
     }
 }
 
-/// Assigns the numbers. It does not access the disk after it has been created.
+/// Allocates file numbers. Accesses the disk only during construction.
 pub(crate) struct Numbers {
     dir: PathBuf,
     /// The next number of each series.
@@ -111,7 +110,7 @@ impl Numbers {
         Some((path.clone(), Some(New { path, last, series, before })))
     }
 
-    /// The latest input was not written, so its number is free again.
+    /// Releases the number of the latest input, which was not written.
     pub(crate) fn take_back(&mut self, new: New) {
         (self.next[new.series as usize], self.last) = new.before;
     }
@@ -128,7 +127,7 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
     if is_new {
         fs::DirBuilder::new().recursive(true).mode(0o750).create(dir)?;
     }
-    // The owner of the folder may have put links there.
+    // The directory's owner may have planted symlinks.
     let folder = Folder::open(dir)?;
     if is_new {
         folder.give(owner)?;
@@ -175,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_input_is_kept_packed_with_its_time_and_for_nobody_else() {
+    fn input_is_compressed_timestamped_and_private() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("pengine");
         let mut numbers = Numbers::read(&dir);
@@ -195,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn links_that_the_folders_owner_puts_there_are_not_written_through() {
+    fn planted_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         let (victim, folder) = (dir.path().join("victim"), dir.path().join("pengine"));
         fs::write(&victim, "untouched").unwrap();
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_series_starts_again_and_what_is_the_same_is_not_written_twice() {
+    fn series_wraps_and_identical_inputs_are_written_once() {
         let mut numbers = Numbers::read(Path::new("/nonexistent"));
         let mut file = |v, max| {
             let (path, new) = numbers.file(version(v), Series::Input, max)?;
@@ -227,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_is_taken_back_is_handed_out_again() {
+    fn released_number_is_reused() {
         let mut numbers = Numbers::read(Path::new("/nonexistent"));
         let mut file = |v| numbers.file(version(v), Series::Input, -1).unwrap();
         let (first, _) = file(1);

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_node::{SecretFiles, fill_in_secrets};
 
-/// The folder of all secrets.
+/// The directory of all secrets.
 #[derive(Clone)]
 pub(crate) struct Secrets {
     state_dir: Arc<Path>,
@@ -22,7 +22,7 @@ impl Secrets {
         Secrets { state_dir: state_dir.into(), folder: state_dir.join("lrm/secrets").into() }
     }
 
-    /// Runs [`fill_in_secrets`] on a thread that may wait for the disk.
+    /// Runs [`fill_in_secrets`] on a blocking thread.
     pub(crate) async fn filled_in(
         &self,
         resource: String,
@@ -76,7 +76,7 @@ impl SecretFiles for Secrets {
         if change.value.is_none()
             && let Some(folder) = path.parent()
         {
-            // The folder is deleted with its last secret; before that, this fails.
+            // Remove the directory along with its last secret; this fails while it is not empty.
             let _ = fs::remove_dir(folder);
         }
         Ok(())
@@ -98,7 +98,7 @@ fn write(path: &Path, sign_path: &Path, secret: &Secret, at_ms: u64) -> io::Resu
     }
 }
 
-/// Writes the new contents to a temporary file, whose name cannot be that of a secret.
+/// Writes the new contents to a temporary file whose name cannot collide with a secret.
 fn write_beside(path: &Path, text: &str) -> io::Result<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let new = path.with_file_name(format!(".{name}.new"));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_get_what_is_kept_for_their_resource() {
+    fn agents_receive_the_secrets_of_their_resource() {
         let dir = tempfile::tempdir().unwrap();
         let mut secrets = Secrets::new(dir.path());
         secrets.write(1, &change(Some("first"))).unwrap();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_root_can_read_them() {
+    fn secrets_are_readable_only_by_root() {
         let dir = tempfile::tempdir().unwrap();
         Secrets::new(dir.path()).write(1, &change(Some("x"))).unwrap();
         let mode = |name: &str| {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_to_those_who_were_away_replaces_only_what_is_older() {
+    fn fill_replaces_only_older_secrets() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = Secrets::new(dir.path());
         let place = Place::new("rsc", "password").unwrap();
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_leaves_nothing() {
+    fn deleting_a_secret_leaves_no_files() {
         let dir = tempfile::tempdir().unwrap();
         let mut secrets = Secrets::new(dir.path());
         secrets.write(1, &change(Some("x"))).unwrap();

@@ -1,4 +1,4 @@
-//! What speaks against planned changes of small clusters.
+//! Disruption checks on small clusters.
 
 #[path = "support/small.rs"]
 mod small;
@@ -9,7 +9,7 @@ use cib_model::{Model, Time, operation_digest};
 use crm_scheduler::disruption::{self, Objection};
 use crm_scheduler::overview::{overview, parameters};
 
-/// An instance on each of three nodes, two of which have to go on running.
+/// An instance on each of three nodes, two of which must keep running.
 const WEB: &str = "node a\nnode b\nnode c\nprimitive web\nclone webs web disruption-min-running=2\n\
                    running web a\nrunning web b\nrunning web c\n";
 
@@ -27,7 +27,7 @@ fn model(cluster: &str) -> Arc<Model> {
     Arc::new(Model::from_doc(&small::cib(cluster).into(), now()))
 }
 
-/// What speaks against replacing a part of the cluster's description.
+/// The objections to replacing a part of the cluster's description.
 fn against(before: &str, (old, new): (&str, &str)) -> Vec<Objection> {
     assert!(before.contains(old), "{old} is not in {before}");
     disruption::objections(&model(before), &model(&before.replace(old, new)), now())
@@ -40,7 +40,7 @@ fn too_few(resource: &str, left: usize, min: usize, may_pass: bool) -> [Objectio
 const STANDBY: (&str, &str) = ("node a\n", "node a standby\n");
 
 #[test]
-fn enough_instances_go_on_running() {
+fn minimum_number_of_instances_keeps_running() {
     assert_eq!(against(WEB, STANDBY), []);
     let one_is_down = WEB.replace("running web c\n", "");
     assert_eq!(against(&one_is_down, STANDBY), too_few("webs", 1, 2, true));
@@ -55,21 +55,21 @@ fn enough_instances_go_on_running() {
 }
 
 #[test]
-fn changes_that_are_under_way_count_as_well() {
+fn in_flight_changes_are_counted() {
     let next = WEB.replace("node b\n", "node b standby\n");
     assert_eq!(against(&next, STANDBY), too_few("webs", 1, 2, true));
     assert_eq!(against(&next, ("node c\n", "node c\n")), [], "nothing else is interrupted");
 }
 
 #[test]
-fn whatever_stops_a_resource_is_judged_once_for_all_of_it() {
+fn any_change_that_stops_a_resource_yields_one_objection() {
     let site = "node a\nnode b\nprimitive db\nprimitive vip\n\
                 group site disruption-min-running=1 db vip\nrunning db a\nrunning vip a\n";
     assert_eq!(against(site, STANDBY), too_few("site", 0, 1, false));
     let alone = "node a\nprimitive db disruption-min-running=1\nrunning db a\n";
     let deletion = ("primitive db disruption-min-running=1\n", "");
     assert_eq!(against(alone, deletion), too_few("db", 0, 1, false));
-    // The connection to a remote node may move, and what is migrated goes on.
+    // A remote connection may move, and a live-migrated resource keeps running.
     let remote = "node a\nnode b\nnode r1 remote\nagent r1 ocf:pacemaker:remote\n\
                   primitive r1 allow-migrate=false disruption-min-running=1\nrunning r1 a\n";
     assert_eq!(against(remote, STANDBY), []);
@@ -98,7 +98,7 @@ fn the_containers_of_a_bundle_are_its_instances() {
 }
 
 #[test]
-fn what_is_held_on_a_node_is_not_interrupted_there() {
+fn held_resource_is_not_interrupted_on_its_node() {
     let told = |before: &str, change| -> Vec<String> {
         against(before, change).iter().map(ToString::to_string).collect()
     };
@@ -110,7 +110,7 @@ fn what_is_held_on_a_node_is_not_interrupted_there() {
 }
 
 #[test]
-fn a_hold_neither_delays_recovery_nor_stops_what_has_begun() {
+fn hold_affects_neither_recovery_nor_in_flight_actions() {
     let failed = format!("{DB}failed db a monitor 1\n");
     assert_eq!(against(&failed, STANDBY), []);
     let kept = format!("{failed}option maintenance-mode=true\n");
@@ -121,7 +121,7 @@ fn a_hold_neither_delays_recovery_nor_stops_what_has_begun() {
 }
 
 #[test]
-fn an_attribute_that_looks_like_a_hold_and_is_none_is_reported() {
+fn invalid_hold_attribute_is_reported() {
     let wrong = "node a\nprimitive db\nattr a hold-db=true\nattr a hold-updates=true\n";
     let found = disruption::unreadable(&overview(model(wrong), now()), now());
     assert_eq!(found.len(), 1, "{found:?}");

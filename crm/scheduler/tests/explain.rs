@@ -1,6 +1,6 @@
-//! Explanations: each file in `tests/explain` has a sentence on what it is about, a small cluster,
-//! questions, and after `----` the answers. `UPDATE_EXPECT=1` rewrites the answers: read the
-//! difference before you commit it.
+//! Snapshot tests of explanations. Each file in `tests/explain` has a one-sentence description, a small
+//! cluster, questions, and after `----` the answers. `UPDATE_EXPECT=1` rewrites the answers; review the diff
+//! before committing.
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 
@@ -37,7 +37,7 @@ fn answer(input: &str) -> String {
 }
 
 #[test]
-fn explanations_are_as_written_down() {
+fn explanations_match_the_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/explain");
     let entries = std::fs::read_dir(&folder).expect("there are explanations");
     let mut files: Vec<PathBuf> =

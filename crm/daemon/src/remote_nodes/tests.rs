@@ -75,7 +75,7 @@ async fn remote_node(access: Access) -> (u16, JoinHandle<()>) {
             };
             let reply = Reply { to: request.id, call: 1, result: 0, body };
             connection.send(&Answer::Reply(reply).to_xml()).unwrap();
-            // What means nothing is ignored.
+            // A malformed message is ignored.
             connection.send("<a").unwrap();
             let Command::Execute(operation) = request.command else { continue };
             if operation.action == "stop" {
@@ -102,7 +102,7 @@ async fn next(receiver: &mut queue::Receiver) -> Input {
 }
 
 #[tokio::test]
-async fn an_agent_is_called_over_the_connection_and_described_before_its_first_result() {
+async fn remote_agent_metadata_precedes_its_first_result() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let (port, serves) = remote_node(access(&folder, "ours")).await;
@@ -123,7 +123,7 @@ async fn an_agent_is_called_over_the_connection_and_described_before_its_first_r
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_told_once_and_then_everything_fails_with_the_reason() {
+async fn lost_connection_is_reported_once_and_fails_later_calls() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let (port, _serves) = remote_node(access(&folder, "ours")).await;
@@ -147,7 +147,7 @@ async fn a_lost_connection_is_told_once_and_then_everything_fails_with_the_reaso
     assert!(outcome.reason.contains("the connection to far is lost"), "{outcome:?}");
 }
 
-/// A remote node that answers the registration with this version and this state to begin in, and nothing else.
+/// A remote node that answers only the registration, with this version and start state.
 async fn registers(
     stream: TcpStream,
     access: Access,
@@ -164,9 +164,9 @@ async fn registers(
     let _ = connection.next().await;
 }
 
-/// Versions with the same first number work together.
+/// Versions with the same major number are compatible.
 #[tokio::test]
-async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_moves() {
+async fn start_state_is_reported_unless_the_connection_migrates() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, mut receiver) = cluster(&folder);
     let cases = [
@@ -187,7 +187,7 @@ async fn a_remote_node_says_in_which_state_it_begins_unless_its_connection_only_
     assert!(matches!(told, Input::RemoteStartState { node, standby: true } if node == "far"));
 }
 
-/// What a start says if the peer does this with the connection.
+/// Returns the failure of a start against a peer that handles the connection this way.
 async fn refusal<F: Future<Output = ()> + Send + 'static>(
     nodes: &RemoteNodes,
     peer: impl FnOnce(TcpStream) -> F + Send + 'static,
@@ -201,7 +201,7 @@ async fn refusal<F: Future<Output = ()> + Send + 'static>(
 }
 
 #[tokio::test]
-async fn a_start_says_what_is_wrong_with_the_peer() {
+async fn failed_start_reports_the_peer_error() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, _receiver) = cluster(&folder);
     let (ours, theirs) = (access(&folder, "ours"), access(&folder, "theirs"));
@@ -242,7 +242,7 @@ async fn a_start_says_what_is_wrong_with_the_peer() {
 }
 
 #[tokio::test]
-async fn the_reason_is_not_lost_if_the_time_ends_during_another_attempt() {
+async fn earlier_error_is_kept_if_a_retry_times_out() {
     let folder = tempfile::tempdir().unwrap();
     let (nodes, _receiver) = cluster(&folder);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

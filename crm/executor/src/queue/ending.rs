@@ -1,8 +1,7 @@
-//! Emergency stop on a node that the others consider down: everything it started is stopped.
+//! Emergency stop of all started resources on a node that its peers consider down.
 //!
-//! Nobody is left to order the stops, so all begin at once, and those that fail because of another
-//! resource (such as a file system still in use by a database) are repeated in a second and a third
-//! round.
+//! No DC is available to order the stops, so all begin at once. Stops that fail because of another resource
+//! (such as a file system still in use by a database) are retried in a second and a third round.
 
 use std::time::Duration;
 
@@ -11,9 +10,8 @@ use membership_base::Instant;
 use crate::started::StartedWith;
 use crate::{Effect, Executor, Operation};
 
-/// Number of rounds.
 const ROUNDS: u32 = 3;
-/// Time limit of a stop: the configured ones are no longer known.
+/// Timeout of each stop. The configured timeouts are no longer known.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Progress of the emergency stop.
@@ -26,8 +24,7 @@ pub(crate) struct Ending {
 }
 
 impl Executor {
-    /// From now on nothing is carried out but the stops of started resources. Running agents are
-    /// killed.
+    /// Kills running agents and from then on executes only the stops of started resources.
     pub(crate) fn stop_all(&mut self, now: Instant, added: Vec<(String, String)>) {
         if self.ending.is_some() {
             return;
@@ -104,7 +101,7 @@ mod tests {
         std::iter::from_fn(|| executor.poll_effect()).collect()
     }
 
-    /// The agents that are called.
+    /// Returns the requested agent calls.
     fn calls(executor: &mut Executor) -> Vec<(RunId, String)> {
         let call = |effect| match effect {
             Effect::Run { run, operation, .. } => {
@@ -136,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_started_is_stopped_and_what_fails_is_tried_again() {
+    fn stops_all_started_resources_and_retries_failures() {
         let mut executor = running(&["db", "fs"]);
         executor.handle(Instant(1), stop_all());
         let [(db, first), (fs, second)] = &calls(&mut executor)[..] else { panic!("two stops") };
@@ -151,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_stopped_is_named_after_three_rounds() {
+    fn unstoppable_resources_are_reported_after_three_rounds() {
         let mut executor = running(&["db"]);
         executor.handle(Instant(1), stop_all());
         for _ in 0..ROUNDS {
@@ -162,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_ended_and_nothing_else_begins() {
+    fn in_flight_runs_are_killed_and_no_others_start() {
         let mut executor = running(&["db"]);
         executor.handle(Instant(0), Input::Execute(op("db", "monitor")));
         executor.handle(Instant(0), Input::Execute(op("db", "demote")));
@@ -179,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nothing_started_the_end_is_said_at_once() {
+    fn completes_immediately_without_started_resources() {
         let mut executor = running(&[]);
         executor.handle(Instant(1), stop_all());
         executor.handle(Instant(1), stop_all());

@@ -101,7 +101,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
                 Effect::Broadcast(message) => {
                     fencer.handle(at(0), Input::Delivered("n1".into(), message));
                 }
-                // After a failure the agents are asked again what they can do.
+                // After a failure, agent metadata is requested again.
                 Effect::Run { run, device, .. } if !device.is_empty() => runs.push(run),
                 Effect::Ended { record, .. } => ended = Some(record.state),
                 Effect::Run { .. }
@@ -131,7 +131,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
 }
 
 #[test]
-fn operations_on_one_target_are_carried_out_one_after_the_other() {
+fn operations_on_one_target_are_serialized() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     let runs = |fencer: &mut Fencer| {
@@ -177,7 +177,7 @@ fn operations_on_one_target_are_carried_out_one_after_the_other() {
 }
 
 #[test]
-fn what_has_not_begun_can_be_withdrawn_and_what_has_cannot() {
+fn operation_can_be_withdrawn_only_before_it_begins() {
     let params = "pcmk_host_list=n3 pcmk_delay_base=5s";
     let config = config(&format!("<resources>{}</resources>", device("d", params)));
     for (shared, begun) in [(false, false), (false, true), (true, false)] {
@@ -254,9 +254,9 @@ fn a_missing_node_that_returns_before_its_fence_begins_is_spared() {
     }
 }
 
-/// The DC asks for a reboot of the node that an operator is switching off.
+/// The DC requests a reboot of a node that an operator is powering off.
 #[test]
-fn what_was_switched_off_is_not_switched_on_again_for_somebody_who_missed_it() {
+fn concurrent_reboot_does_not_power_on_a_node_fenced_with_off() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));
     let mut bench = Bench::new(&["n1", "n2"], &config);
     bench.request("n3", "off");
@@ -306,7 +306,7 @@ fn a_missing_node_that_returns_while_its_fence_is_delayed_is_spared() {
     assert!(bench.log.is_empty());
 }
 
-/// It does not mean that the node has access to its storage again.
+/// A confirmation does not restore the node's storage access.
 #[test]
 fn a_confirmation_that_a_node_is_down_leaves_its_unfencing_alone() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_list=n3")));

@@ -1,4 +1,4 @@
-//! A device must belong to its node.
+//! Detection of devices that control the wrong host.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn shared(devices: &[&str], levels: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_same_target_is_recognized_however_it_is_written() {
+fn shared_target_is_detected_in_any_spelling() {
     for (devices, target) in [
         (
             &["ipmilan ip=10.0.1.2 for=a", "ipmilan ip=10.0.1.2 username=x for=b"][..],
@@ -75,7 +75,7 @@ fn different_targets_and_aliases_are_accepted() {
 }
 
 #[test]
-fn levels_and_host_checks_also_say_which_nodes_a_device_is_for() {
+fn levels_and_host_checks_determine_device_targets() {
     let levels = "<fencing-level id='l' target-pattern='^[ab]$' index='1' devices='d0'/>";
     let elsewhere = "<fencing-level id='m' target='c' index='1' devices='other'/>";
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Devices are verified before they are needed.
+//! Periodic device verification.
 
 use super::*;
 
@@ -38,7 +38,7 @@ fn check(bench: &Bench, expected: &[(&str, Ready)]) {
 }
 
 #[test]
-fn every_member_reads_the_state_of_every_other_one_and_does_nothing_else() {
+fn every_member_checks_every_peer_read_only() {
     let mut bench = bench(&["a", "b", "c"], "");
     check(&bench, &[("a", Ready::Unknown), ("b", Ready::Unknown), ("c", Ready::Unknown)]);
     bench.run_until(EVERY_MS / 2, |_, _| Ok("Status: ON".into()));
@@ -55,7 +55,7 @@ fn every_member_reads_the_state_of_every_other_one_and_does_nothing_else() {
 }
 
 #[test]
-fn a_device_that_dies_is_reported_once_and_so_is_its_return() {
+fn device_failure_and_recovery_are_each_reported_once() {
     let mut bench = bench(&["a", "b", "c"], "");
     bench.run_until(EVERY_MS, |_, _| Ok(String::new()));
     let dead = |_: &str, line: &str| match line.contains("ip=c") {
@@ -78,15 +78,15 @@ fn a_device_that_dies_is_reported_once_and_so_is_its_return() {
     assert_eq!(bench.said, ["Node c can be fenced: its devices work"]);
 }
 
-/// A device that takes long to fail is wanted again by everyone as soon as it is free.
+/// All members contend for a slow-failing device as soon as it is released.
 #[test]
-fn every_member_gets_its_turn_with_a_device_that_hangs() {
+fn hung_device_is_claimed_fairly() {
     let every = Duration::from_secs(5);
     let mut bench = bench(&["a", "b", "c"], "");
     for fencer in &mut bench.fencers {
         fencer.handle(at(0), Input::VerifyEvery(Some(every)));
     }
-    // Agents run outside of the bench's time, so the claims are handed out here.
+    // Agents run outside the bench's clock, so the test delivers the claims itself.
     let mut turns: BTreeMap<String, u32> = BTreeMap::new();
     let mut now = Instant(0);
     for _ in 0..200 {
@@ -102,7 +102,7 @@ fn every_member_gets_its_turn_with_a_device_that_hangs() {
                 }
             }
         }
-        // The ring serves them in the same order each time.
+        // The ring orders the members' messages the same way each time.
         let mut runs = Vec::new();
         while !messages.is_empty() || !runs.is_empty() {
             for (sender, message) in std::mem::take(&mut messages) {
@@ -136,7 +136,7 @@ fn every_member_gets_its_turn_with_a_device_that_hangs() {
 }
 
 #[test]
-fn a_single_failure_proves_nothing() {
+fn single_failure_is_not_reported() {
     let mut bench = bench(&["a", "b"], "");
     let mut runs = 0;
     bench.run_until(EVERY_MS * 20, |_, _| {
@@ -148,7 +148,7 @@ fn a_single_failure_proves_nothing() {
 }
 
 #[test]
-fn what_one_member_cannot_reach_is_a_reduced_readiness() {
+fn device_unreachable_from_one_member_reduces_readiness() {
     let mut bench = bench(&["a", "b", "c"], "");
     bench.run_until(EVERY_MS * 3, |by, _| match by {
         "b" => Err("no route".into()),
@@ -157,7 +157,7 @@ fn what_one_member_cannot_reach_is_a_reduced_readiness() {
     check(&bench, &[("a", Ready::Reduced), ("b", Ready::Yes), ("c", Ready::Reduced)]);
     assert!(bench.said[0].contains("can still be fenced"), "{:?}", bench.said);
 
-    // Only the other one is left.
+    // Only one other member remains.
     for name in ["a", "b"] {
         let fencer = bench.fencers.iter_mut().find(|f| f.local == name).unwrap();
         fencer.handle(at(bench.now), Input::View(vec!["a".into(), "b".into()]));
@@ -185,7 +185,7 @@ fn a_second_level_that_works_keeps_a_node_fenceable() {
 }
 
 #[test]
-fn a_device_that_calls_a_member_off_would_fence_another_host() {
+fn device_reporting_a_member_as_off_controls_the_wrong_host() {
     let mut bench = bench(&["a", "b"], "");
     bench.run_until(EVERY_MS, |_, _| Err("off".into()));
     check(&bench, &[("a", Ready::No), ("b", Ready::No)]);
@@ -193,7 +193,7 @@ fn a_device_that_calls_a_member_off_would_fence_another_host() {
 }
 
 #[test]
-fn a_device_that_knows_its_nodes_itself_is_asked_for_them() {
+fn dynamic_host_list_is_queried_during_verification() {
     let metadata = "<resource-agent name='x'><parameters><parameter name='plug'/></parameters>\
         <actions><action name='off'/><action name='list'/><action name='status'/></actions>\
         </resource-agent>";
@@ -268,7 +268,7 @@ fn two_members_do_not_use_a_device_at_the_same_time() {
     assert!(claims(fencer));
 }
 
-/// What a member does next: it runs the agent of a device, or says what it has found out.
+/// Returns a member's next step: an agent run, or the check results that it reports.
 fn next(fencer: &mut Fencer, now: &mut Instant) -> Result<(RunId, String), Vec<Check>> {
     for _ in 0..20 {
         while let Some(effect) = fencer.poll_effect() {
@@ -290,9 +290,9 @@ fn next(fencer: &mut Fencer, now: &mut Instant) -> Result<(RunId, String), Vec<C
     panic!("nothing is verified");
 }
 
-/// As one does that waits for a disk which does not answer.
+/// Models an agent blocked on an unresponsive disk.
 #[test]
-fn an_agent_that_cannot_be_ended_is_a_failure_and_the_only_one_of_its_device() {
+fn unkillable_agent_counts_as_a_failure_and_blocks_further_checks() {
     let mut bench = bench(&["a", "b", "c"], "");
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     let (hanging, device) = next(fencer, now).unwrap();
@@ -311,7 +311,7 @@ fn an_agent_that_cannot_be_ended_is_a_failure_and_the_only_one_of_its_device() {
 
 /// Some power switches accept one login at a time.
 #[test]
-fn a_fence_ends_the_verification_that_is_under_way() {
+fn fencing_aborts_in_flight_verification() {
     let mut bench = bench(&["a", "b"], "");
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     for number in 0..5 {
@@ -364,7 +364,7 @@ fn a_node_that_joins_is_not_reported_before_devices_were_asked_for_it() {
 }
 
 #[test]
-fn the_latest_answer_of_a_device_counts() {
+fn latest_check_result_wins() {
     let mut bench = bench(&["a", "b"], "");
     let check = |target: Option<&str>, problem: Option<&str>, at_s| Check {
         device: "f-b".into(),
@@ -396,7 +396,7 @@ fn a_wrong_password_is_tried_twice_by_each_member() {
 }
 
 #[test]
-fn a_device_for_many_nodes_is_read_for_one_after_the_other() {
+fn shared_device_is_checked_for_one_target_at_a_time() {
     let nodes = ["a", "b", "c", "d", "e", "f"];
     let devices = format!("<resources>{}</resources>", device("pdu", "pcmk_host_list=a,b,c,d,e,f"));
     let mut bench = verified(&nodes, &devices, "");

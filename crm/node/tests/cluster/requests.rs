@@ -19,7 +19,7 @@ impl Cluster {
         self.submit(Request::Ping { node: node.to_owned(), timeout_ms: 3000 });
     }
 
-    /// Delivers to one node what it has not received yet.
+    /// Delivers one node's pending messages.
     fn deliver_to(&mut self, n: u32) {
         while let Some(delivered) = self.rings.get_mut(&NodeId(n)).and_then(VecDeque::pop_front) {
             self.input(NodeId(n), Input::Delivered(delivered));
@@ -106,7 +106,7 @@ fn node_names_are_not_case_sensitive() {
 }
 
 #[test]
-fn a_confirmation_counts_for_the_node_in_any_case_and_for_no_unknown_name() {
+fn fencing_confirmation_ignores_case_and_rejects_unknown_nodes() {
     let mut cluster = with_version(PROTOCOL.highest);
     cluster.fence_works = false;
     cluster.crash(1);

@@ -1,9 +1,9 @@
-//! Changes of secrets, and what members tell each other of them.
+//! Replication of secrets.
 
 use super::*;
 
 #[test]
-fn a_secret_is_kept_by_all_members_before_the_tool_is_answered() {
+fn secret_is_stored_on_all_members_before_the_reply() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
@@ -17,7 +17,7 @@ fn a_secret_is_kept_by_all_members_before_the_tool_is_answered() {
 }
 
 #[test]
-fn a_secret_that_not_all_members_keep_is_an_error_that_names_them() {
+fn secret_error_names_the_members_that_failed_to_store_it() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     (cluster.disk_full, cluster.disk_hangs) = (Some(NodeId(2)), Some(NodeId(3)));
     cluster.view(&[1, 2, 3]);
@@ -31,9 +31,9 @@ fn a_secret_that_not_all_members_keep_is_an_error_that_names_them() {
     assert!(reason.contains("n2: disk full") && reason.contains("n3 was lost"), "{reason}");
 }
 
-/// The answer of a member that was without this node for a while may have been lost then.
+/// The reply of a member that was briefly in another view may have been lost.
 #[test]
-fn a_secret_does_not_wait_for_members_that_come_back() {
+fn secret_change_does_not_wait_for_rejoining_members() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     cluster.disk_hangs = Some(NodeId(3));
     cluster.view(&[1, 2, 3]);
@@ -79,11 +79,11 @@ fn with_a_secret() -> Cluster {
 }
 
 #[test]
-fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
+fn rejoining_node_gets_the_newest_secret_before_any_start() {
     let mut cluster = with_a_secret();
     cluster.set_secret_to("root", "before");
     cluster.run(300);
-    // The one that comes back is the DC then; one that lacks it all is there as well.
+    // The returning node becomes the DC; a node without any secrets joins too.
     cluster.crash(1);
     cluster.view(&[2, 3]);
     cluster.run(400);
@@ -98,7 +98,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     cluster.kept.remove(&NodeId(2));
     cluster.boot(1);
     cluster.boot(2);
-    // Something is started as soon as there is a DC.
+    // A resource is started as soon as there is a DC.
     cluster.planner = |cib, _| match op_count(cib, "start") {
         0 => plan(vec![(action(1, ActionKind::Resource, "start", 1), vec![])]),
         _ => plan(vec![]),
@@ -114,7 +114,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     assert!(one.is_some() && one < start && two.is_some() && two < start, "{:?}", cluster.log);
     assert_eq!(at("3: keeps"), None);
 
-    // Nothing is told where all have come together.
+    // No secrets are exchanged if all members are in the same transitional set.
     cluster.log.clear();
     cluster.crash(2);
     cluster.view(&[1, 3]);
@@ -122,7 +122,7 @@ fn a_node_that_was_away_has_the_newest_secret_before_anything_is_started() {
     assert_eq!(cluster.log.iter().find(|line| line.contains("keeps")), None);
 }
 
-/// All members wait for what each of them has. What the disk tells later still counts.
+/// All members wait for each member's list of secrets. A late result from the disk is still used.
 #[test]
 fn a_disk_that_hangs_does_not_keep_the_members_from_joining() {
     let mut cluster = with_a_secret();
@@ -156,10 +156,10 @@ fn a_disk_that_hangs_does_not_keep_the_members_from_joining() {
     }
 }
 
-/// The first value is set through a node whose clock is ahead, the next one through another while a
-/// third is away.
+/// The first value is set through a node whose clock is ahead, the second through another node while the
+/// third is absent.
 #[test]
-fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
+fn last_secret_change_wins_despite_clock_skew() {
     let mut cluster = with_a_secret();
     let hour_ahead = 1_700_000_000_000 + 3_600_000;
     cluster.input(NodeId(1), Input::Clock { wall_ms: hour_ahead, zone_s: 0 });
@@ -179,7 +179,7 @@ fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
     for n in 1..=3 {
         assert_eq!(cluster.kept[&NodeId(n)].secrets[&place].1, value, "node {n}");
     }
-    // Also on members whose daemons have been restarted since: they are told.
+    // This also holds for members that have restarted since: they receive the timestamps from their peers.
     (2..=3).for_each(|n| cluster.crash(n));
     cluster.view(&[1]);
     cluster.run(1200);
@@ -192,7 +192,7 @@ fn the_last_change_of_a_secret_counts_whatever_the_clocks_say() {
     assert!(times.iter().all(|at| *at > hour_ahead && *at == times[0]), "{times:?}");
 }
 
-/// Its partition would lose against what the others acknowledge meanwhile.
+/// The change would be superseded by those that the quorate partition acknowledges meanwhile.
 #[test]
 fn a_secret_is_not_changed_without_quorum() {
     let mut cluster = with_a_secret();

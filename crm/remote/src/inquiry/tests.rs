@@ -1,7 +1,7 @@
 use super::*;
 use crate::proxied::acknowledgement;
 
-/// Plays the services of a Pacemaker cluster for the remote node `r1`.
+/// Mocks the services of a Pacemaker cluster for the remote node `r1`.
 fn answers(service: &str, message: &Doc) -> Vec<Doc> {
     let root = message.root();
     match service {
@@ -51,7 +51,7 @@ fn answers(service: &str, message: &Doc) -> Vec<Doc> {
     }
 }
 
-/// The response to a request, and what the services were asked for.
+/// Returns the response to a request, and the requests that the services received.
 fn play(request: Request) -> (Response, Vec<String>) {
     let (mut inquiry, mut step) = Inquiry::begin(request, None);
     let mut asked = Vec::new();
@@ -94,7 +94,7 @@ fn attributes_without_a_node_are_those_of_the_remote_node() {
 }
 
 #[test]
-fn the_fencing_history_is_in_the_order_of_time() {
+fn fencing_history_is_chronological() {
     let (response, _) = play(Request::FencingHistory);
     let Response::Fencing(records) = response else { panic!("{response:?}") };
     let known: Vec<_> = records.iter().map(|(record, at_s)| (&*record.target, *at_s)).collect();
@@ -102,7 +102,7 @@ fn the_fencing_history_is_in_the_order_of_time() {
 }
 
 #[test]
-fn what_pacemaker_cannot_do_is_refused_with_the_remedy() {
+fn unsupported_request_is_rejected_with_a_hint() {
     for request in [
         Request::Subscribe,
         Request::Cib { operation: Operation::Transaction(vec![]), force: false },
