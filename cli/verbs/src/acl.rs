@@ -1,4 +1,4 @@
-//! `systole acl`: who may see and change what.
+//! `systole acl`: access control lists.
 
 use clap::Subcommand;
 use cli_operator::property;
@@ -8,9 +8,9 @@ use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Put permissions into force
+    /// Enable access control
     Enable,
-    /// Let all users of the group haclient do everything
+    /// Disable access control: all users in the haclient group get full access
     Disable,
     /// List roles, users and groups
     List,

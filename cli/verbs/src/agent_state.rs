@@ -3,7 +3,7 @@
 use cib_xml::Doc;
 use cli_operator::agent_state;
 
-/// What happens to the state that resource agents keep in the configuration.
+/// Handling of the state that resource agents store in the configuration.
 #[derive(clap::Args)]
 pub(crate) struct AgentState {
     /// Also change what resource agents have written, such as which replica has the latest data. Old
@@ -13,7 +13,8 @@ pub(crate) struct AgentState {
 }
 
 impl AgentState {
-    /// Takes changes of that state out of `after`, unless they are wanted. Returns them, a line each.
+    /// Reverts changes to agent state in `after`, unless a reset was requested. Returns one line per reverted
+    /// change.
     pub(crate) fn keep(&self, before: &Doc, after: &mut Doc) -> Vec<String> {
         if self.reset_agent_state { Vec::new() } else { agent_state::keep(before, after) }
     }

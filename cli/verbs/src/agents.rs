@@ -7,7 +7,7 @@ use cli_operator::agents::{self, Described};
 
 use crate::{print_json, print_list};
 
-/// Prints the agents of a class or provider; all but those of systemd and init if none is named.
+/// Prints the agents of a class or provider; by default, all except systemd and init services.
 pub(crate) fn list(spec: Option<&str>, json: bool) -> anyhow::Result<()> {
     print_list(json, &agents::names(spec)?, String::clone);
     Ok(())
@@ -23,10 +23,10 @@ pub(crate) fn describe(word: &str, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Characters in a line of text for people.
+/// Line width of human-readable output.
 const WIDTH: usize = 80;
 
-/// Adds words in lines, each indented.
+/// Appends `text`, word-wrapped and indented.
 fn wrap(out: &mut String, indent: usize, text: &str) {
     let mut column = 0;
     for word in text.split(' ').filter(|word| !word.is_empty()) {

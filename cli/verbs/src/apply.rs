@@ -23,8 +23,8 @@ use crate::with_status;
 /// are, and so is the state of resource agents. Exit status: 0 applied or already up to date, 10 changes pending (dry run), 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// File with a CIB, or its <configuration>, containing the sections to replace, or with a whole
-    /// configuration as text (see 'systole config'); `-` for standard input
+    /// File with a CIB, or its <configuration>, containing the sections to replace, or with a complete
+    /// configuration in text format (see 'systole config'); `-` for standard input
     file: PathBuf,
     #[command(flatten)]
     asking: Asking,
@@ -41,8 +41,7 @@ pub(crate) struct Asking {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Have the cluster take the change back after this time, such as 5m, unless 'systole confirm' is run
-    /// before
+    /// Roll back the change after this time, such as 5m, unless 'systole confirm' is run first
     #[arg(long, value_name = "TIME", conflicts_with = "dry_run")]
     confirm_within: Option<String>,
 }
@@ -59,7 +58,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     restore(session, &before, after, &args.asking, &args.agent_state)
 }
 
-/// As [`change_cib`], for a configuration that may be older than the state of the agents.
+/// Like [`change_cib`], for a configuration that may predate the current agent state.
 pub(crate) fn restore(
     session: &mut Session,
     before: &Doc,
@@ -71,8 +70,8 @@ pub(crate) fn restore(
     preview_and_change(session, before, &after, asking, left_alone)
 }
 
-/// Changes the cluster's CIB from `before` to `after`, once the user has seen the effects and
-/// agreed. Returns the exit status, see [`Args`].
+/// Changes the CIB from `before` to `after`, after preview and confirmation. Returns the exit status, see
+/// [`Args`].
 pub(crate) fn change_cib(
     session: &mut Session,
     before: &Doc,
@@ -129,7 +128,7 @@ fn preview_and_change(
     let until = asking.confirm_within.as_deref().map(end_of).transpose()?;
     let cib = session.cib()?;
     session.change_with_consent(cib, &mut |cib| {
-        // The status changes all the time, which does not matter.
+        // Ignore the status section, which changes constantly.
         if Version::of(cib).config() != Version::of(before).config() {
             let reason = "somebody else has changed the configuration in the meantime; nothing was applied, so \
                           try again";
@@ -155,13 +154,13 @@ fn preview_and_change(
     Ok(0)
 }
 
-/// Keeps the change that waits for its confirmation.
+/// Confirms the pending change, which cancels its rollback.
 pub(crate) fn confirm(session: &mut Session) -> anyhow::Result<()> {
     session
         .change_as(&|cib| delete(cib, unconfirmed::PATH, "change that waits for its confirmation"))
 }
 
-/// Asks the user. Anything but yes means no.
+/// Prompts for confirmation. Anything but yes means no.
 pub(crate) fn agrees(question: &str) -> anyhow::Result<bool> {
     out!("{question} [y/N] ");
     if cli_tools::print::reader_is_gone() {

@@ -12,13 +12,12 @@ use crate::session::Session;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The cluster's corosync.conf (default: that of this node, unless --file is used)
+    /// The cluster's corosync.conf (default: the local one, unless --file is used)
     #[arg(long)]
     conf: Option<PathBuf>,
 }
 
-/// Prints what is wrong. The exit status tells how bad it is: 0 for nothing, 1 for a node that cannot
-/// be fenced, 190 for less.
+/// Prints the findings. Exit status: 0 for none, 1 if a node cannot be fenced, 190 for warnings only.
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let own = Some(Path::new(CONF)).filter(|_| session.is_live());
     let conf = args.conf.as_deref().or(own).map(read_conf).transpose()?;

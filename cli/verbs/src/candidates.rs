@@ -1,5 +1,4 @@
-//! What may follow on a command line: names that only the cluster or this machine knows. Completion
-//! scripts ask for them.
+//! Dynamic shell completion for names that depend on the cluster or the local machine.
 
 use cib_model::{META, OPTIONS};
 use cib_xml::Doc;
@@ -8,8 +7,7 @@ use cli_operator::agents::{described, named};
 use cli_operator::{entry, object};
 use cli_tools::agents::{all, other};
 
-/// The names that may come after these words; none if there is nothing to say. Without a CIB, those
-/// that depend on it are missing.
+/// Completion candidates after `words`, possibly none. Without a CIB, names from the CIB are omitted.
 pub(crate) fn after(command: &Command, words: &[String], cib: Option<&Doc>) -> Vec<String> {
     let (mut at, mut path, mut plain) = (command, Vec::new(), Vec::new());
     for word in words.iter().filter(|word| !word.starts_with('-')) {
@@ -38,7 +36,7 @@ pub(crate) fn after(command: &Command, words: &[String], cib: Option<&Doc>) -> V
             let element = cib.and_then(|cib| object::find(cib, "primitive", plain.first()?).ok());
             parameters(element.and_then(entry::agent).as_deref(), &path)
         }
-        // A new name is not known yet.
+        // A new name cannot be completed.
         ([.., "create"], _) => Vec::new(),
         (["acl", "role", ..], "id" | "ids") => ids(cib, &["acl-role"]),
         (["acl", "user", ..], "id" | "ids") => ids(cib, &["acl-user"]),
@@ -78,7 +76,7 @@ fn parameters(agent: Option<&str>, path: &[&str]) -> Vec<String> {
     pairs(parameters.map(|parameter| parameter.name.as_str()))
 }
 
-/// Adds to a completion script what makes it ask for names.
+/// Adds dynamic name completion to a completion script.
 pub(crate) fn with_names(script: &str, shell: clap_complete::Shell) -> String {
     match shell {
         clap_complete::Shell::Bash => format!("{script}{BASH}"),

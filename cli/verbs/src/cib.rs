@@ -38,7 +38,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         agent_state: AgentState,
     },
-    /// Apply the changes made in a file, and keep what others have changed in the meantime
+    /// Apply the changes made in a file, preserving concurrent changes by others
     Push {
         /// The changed file; `-` for standard input
         file: PathBuf,
@@ -62,16 +62,16 @@ pub(crate) enum Verb {
     Edit,
     /// Upgrade the CIB to the latest schema
     Upgrade,
-    /// Write the schemas as RELAX NG files, for programs that need them: the CIB's as
-    /// pacemaker-X.Y.rng, that of the tools' output as api/api-result.rng
+    /// Write the schemas as RELAX NG files for other programs: pacemaker-X.Y.rng for the CIB,
+    /// api/api-result.rng for tool output
     Schemas {
-        /// The folder; programs look in /usr/share/pacemaker
+        /// Output directory; other programs expect /usr/share/pacemaker
         folder: PathBuf,
     },
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Diff { old, new: Some(new) } => Ok(diff(&old, read_cib(&new), json)),
@@ -112,7 +112,7 @@ fn replace(
     let before = session.cib()?;
     let unchanged = Operation::Replace { target: target.clone(), xml: xml.clone() };
     let mut left_alone = Vec::new();
-    // If the replacement is not possible, the cluster says why.
+    // If the replacement is invalid, the cluster reports the error.
     if let Ok(asked) = change::after(&before, &unchanged) {
         let mut after = asked.clone();
         left_alone = agent_state.keep(&before, &mut after);
@@ -183,7 +183,7 @@ fn schemas(folder: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// An element with its attributes and what is in it.
+/// Converts an element with its attributes and children to JSON.
 pub(crate) fn as_json(node: Node<'_>) -> Value {
     let attributes: serde_json::Map<String, Value> =
         node.attrs().map(|(name, value)| (name.to_owned(), value.into())).collect();
@@ -201,7 +201,7 @@ fn diff(old: &Path, new: anyhow::Result<Doc>, json: bool) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Has the cluster make the changes that lead from `base` to `new`, whatever its version is by now.
+/// Applies the diff between `base` and `new`, regardless of the current CIB version.
 fn push(session: &mut Session, base: &Doc, mut new: Doc) -> anyhow::Result<()> {
     let root = new.root_id();
     for field in patch::VERSION_FIELDS {
@@ -227,19 +227,19 @@ fn edit(session: &mut Session) -> anyhow::Result<()> {
     draft.end(result)
 }
 
-/// The text of a file; `-` is standard input.
+/// Reads a file; `-` is standard input.
 pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
     Ok(cli_tools::input::read(file)?)
 }
 
-/// Refuses malformed XML here already, with its position.
+/// Parses locally, so that malformed XML is reported with its position.
 pub(crate) fn parse(file: &Path, text: &str) -> anyhow::Result<Doc> {
     let refused =
         |error| refusal(exit::DATAERR, format!("{} is not a CIB: {error}", file.display()));
     Doc::parse(text).map_err(refused)
 }
 
-/// A CIB in a file; `-` is standard input.
+/// Reads a CIB from a file; `-` is standard input.
 pub(crate) fn read_cib(file: &Path) -> anyhow::Result<Doc> {
     parse(file, &read(file)?)
 }

@@ -34,11 +34,11 @@ pub(crate) enum Verb {
     Status,
     /// Move or stop the resources of this node, and wait until it has left the cluster
     Stop(stop::Args),
-    /// Load corosync.conf again on all nodes, or on none if one of them cannot
+    /// Reload corosync.conf on all nodes, or on none if any node cannot
     ///
-    /// Each node reads its own file, so change it on all of them first.
+    /// Each node reads its own copy of the file, so update all nodes first.
     Reload,
-    /// Replace the cluster's key with a new one on all nodes
+    /// Rotate the cluster key on all nodes
     Rekey,
     /// Print events as they happen, until interrupted
     Watch,
@@ -58,7 +58,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Local(verb) => Ok(local::run(verb, json)),
@@ -120,18 +120,18 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-/// Refuses to have a node leave, by default this one, if that interrupts what must go on.
+/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit.
 fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()> {
     if session.force || !session.is_live() {
         return Ok(());
     }
-    // A connection breaks if an answer takes too long, and the node has to be able to leave all the same.
+    // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
     let Ok(mut other) = Session::connect(session.json) else { return Ok(()) };
     disruption::ensure_may_leave(&mut other, node)
 }
 
-/// Changes corosync.conf in the running cluster. With `text` or `new_key`, all members replace their
-/// file. Other nodes than `newcomer` that are not members are named, because they need the files.
+/// Reloads corosync.conf in the running cluster. With `text` or `new_key`, all members replace their file.
+/// Lists offline nodes other than `newcomer`, because they need the new files.
 fn reload(
     session: &mut Session,
     text: Option<String>,
@@ -160,12 +160,11 @@ fn reload(
     Ok(())
 }
 
-/// Shows members, votes and links. The exit status says whether there is quorum, as that of
-/// `corosync-quorumtool -s` does.
+/// Shows members, votes and links. The exit status reflects quorum, like `corosync-quorumtool -s`.
 pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
     let info = session.info()?;
     let ring = session.membership()?;
-    // Of Corosync's members, only those with a daemon are known.
+    // On Corosync, only members that run the daemon are known.
     let is_known = |id| ring.local == id || ring.health.peers.iter().any(|peer| peer.node == id);
     let mut nodes: BTreeMap<_, String> =
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();

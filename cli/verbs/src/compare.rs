@@ -1,7 +1,7 @@
-//! `systole compare`: what Systole would do in place of the Pacemaker that runs here.
+//! `systole compare`: compares Systole's plans with those of a local Pacemaker.
 //!
-//! Pacemaker saves the inputs of its plans. For each of them both programs plan again: Systole in this process,
-//! and Pacemaker with its `crm_simulate`. Neither asks the running cluster, or changes anything in it.
+//! Pacemaker saves its scheduler inputs. Each input is replanned twice: by Systole in this process, and by
+//! Pacemaker's `crm_simulate`. Neither queries nor modifies the running cluster.
 
 mod difference;
 mod inputs;
@@ -26,26 +26,26 @@ use crate::{cib, text_of};
 
 /// Exit status if a plan differs, or could not be compared.
 const DIFFERS: i32 = 1;
-/// How long `--follow` goes on unless it says so, in seconds.
+/// Default duration of `--follow`, in seconds.
 const DAY: &str = "86400";
-/// How often it looks for new inputs.
+/// Poll interval for new inputs.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Where Pacemaker saves its inputs
+    /// Directory in which Pacemaker saves its scheduler inputs
     #[arg(long, value_name = "FOLDER", default_value = "/var/lib/pacemaker/pengine")]
     inputs: PathBuf,
-    /// Compare at most this many of the inputs that are there already: the newest
+    /// Maximum number of existing inputs to compare; the newest are chosen
     #[arg(long, value_name = "COUNT", default_value_t = 50)]
     limit: usize,
-    /// Go on with the inputs that are saved from now on, for this time (default: a day)
+    /// Keep comparing newly saved inputs for this time (default: one day)
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = DAY)]
     follow: Option<u64>,
 }
 
-/// An input, and what has come of it.
+/// Comparison result for one input.
 #[derive(Serialize)]
 struct Compared {
     input: String,
@@ -62,7 +62,7 @@ enum Outcome {
     Failed { error: String },
 }
 
-/// How many inputs had which outcome.
+/// Number of inputs per outcome.
 #[derive(Default, Serialize)]
 struct Summary {
     same: u64,
@@ -82,7 +82,7 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
     let (began, patience) = (Instant::now(), Duration::from_secs(args.follow.unwrap_or_default()));
     let mut summary = Summary::default();
     let mut last: Option<Input> = None;
-    // Pacemaker keeps thousands. Of those that come later, none is left out.
+    // Pacemaker keeps thousands of inputs. The limit does not apply to new ones.
     let mut limit = args.limit;
     loop {
         let mut found = inputs::after(&args.inputs, last.as_ref(), SystemTime::now())?;
@@ -109,7 +109,7 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
     Ok(if summary.different + summary.failed == 0 { 0 } else { DIFFERS })
 }
 
-/// Prints a line, or several for people.
+/// Prints one line of JSON, or human-readable text.
 fn tell(what: &(impl Serialize + fmt::Display), json: bool) -> anyhow::Result<()> {
     match json {
         true => outln!("{}", serde_json::to_string(what)?),
@@ -129,7 +129,7 @@ impl Compared {
     }
 }
 
-/// Has both programs plan for an input.
+/// Plans an input with both schedulers and compares the results.
 fn compare(input: &Path, program: &Path) -> anyhow::Result<Vec<Difference>> {
     let text = cib::read(input)?;
     let doc = Arc::new(cib::parse(input, &text)?);
@@ -137,7 +137,7 @@ fn compare(input: &Path, program: &Path) -> anyhow::Result<Vec<Difference>> {
     // Both use the time of the original plan.
     let noted = doc.root().attr("execution-date").and_then(|seconds| seconds.parse().ok());
     let now = noted.map_or_else(Date::now, Date::local).time();
-    // This is what a cluster would carry out. crm_simulate ignores changes of secrets, so this does as well.
+    // Plan as for real execution. Ignore changed secrets, as crm_simulate does.
     let flags = PlanFlags { sanitized: true, ..PlanFlags::to_carry_out() };
     Ok(differences(&schedule(&doc, now, flags, 0), &graph))
 }

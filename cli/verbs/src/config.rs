@@ -12,7 +12,7 @@ use crate::outcome::{DECLINED, OUTSTANDING};
 use crate::session::Session;
 use crate::{objects, print_json};
 
-/// What stands above the text in an editor.
+/// Header above the text in the editor.
 const HEAD: &str = "\
 # The configuration of the cluster. Save it and leave the editor to see what a change does; nothing is
 # changed before you have agreed. An entry begins at the start of a line, and indented lines continue it.
@@ -26,13 +26,13 @@ pub(crate) enum Verb {
     Show {
         /// Only these kinds of entries, such as `primitive` or `order`
         kinds: Vec<String>,
-        /// Print commands that create the same in an empty cluster
+        /// Print commands that recreate the configuration in an empty cluster
         #[arg(long, conflicts_with = "kinds")]
         commands: bool,
     },
     /// Add an entry, such as `order db-first db then web kind=Optional`
     Add {
-        /// The kind of entry, and its words
+        /// The kind of entry, followed by its arguments
         #[arg(required = true)]
         words: Vec<String>,
     },
@@ -62,8 +62,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-/// Has the configuration edited as text, and changes it once the user has seen the effects. Returns the
-/// exit status.
+/// Opens the text configuration in an editor, and applies it after a preview. Returns the exit status.
 pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32> {
     let before = session.cib()?;
     let draft = Draft::new(".txt", &format!("{HEAD}{}", text::print(&before)))?;
@@ -79,7 +78,7 @@ pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32
         }
     };
     match result {
-        // 'systole apply' can still apply it.
+        // Keep the draft for a later 'systole apply'.
         Ok(status @ (OUTSTANDING | DECLINED)) => {
             let file = draft.keep()?;
             let text = format!("nothing was changed; your version was saved as {}", file.display());

@@ -15,15 +15,15 @@ use crate::session::Session;
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Preference {
-    /// It should run there
+    /// Prefer these nodes
     Prefers,
-    /// It should not run there
+    /// Avoid these nodes
     Avoids,
 }
 
 #[derive(Args)]
 pub(crate) struct Naming {
-    /// The constraint's id (default: made from the names of the resources)
+    /// The constraint's id (default: derived from the resource names)
     #[arg(long, value_parser = parse_id)]
     id: Option<String>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Order {
     /// The resource to act on afterwards
     #[arg(required_unless_present = "set")]
     then: Option<String>,
-    /// Several resources in place of one, with options: --set 'a b sequential=false' --set c
+    /// A resource set with options, instead of a single resource: --set 'a b sequential=false' --set c
     #[arg(long, value_name = "WORDS", conflicts_with = "first")]
     set: Vec<String>,
     /// Action of the first resource: start, stop, promote or demote
@@ -73,7 +73,7 @@ pub(crate) struct Colocation {
     /// The resource to place it with
     #[arg(required_unless_present = "set")]
     with_rsc: Option<String>,
-    /// Several resources in place of one, with options: --set 'a b sequential=false' --set c
+    /// A resource set with options, instead of a single resource: --set 'a b sequential=false' --set c
     #[arg(long, value_name = "WORDS", conflicts_with = "rsc")]
     set: Vec<String>,
     /// Score: a number, INFINITY or -INFINITY
@@ -95,13 +95,13 @@ pub(crate) enum Verb {
     Location {
         /// The resource
         rsc: String,
-        /// Whether it prefers or avoids the nodes
+        /// Whether the resource prefers or avoids the nodes
         #[arg(required_unless_present = "rule")]
         preference: Option<Preference>,
         /// NODE or NODE=SCORE (default score: INFINITY)
         #[arg(required_unless_present = "rule")]
         nodes: Vec<String>,
-        /// Nodes by a rule, such as 'score=-INFINITY pingd lt 1 or not_defined pingd' (default score:
+        /// Select nodes by a rule, such as 'score=-INFINITY pingd lt 1 or not_defined pingd' (default score:
         /// INFINITY)
         #[arg(long, conflicts_with = "preference")]
         rule: Option<String>,
@@ -117,7 +117,7 @@ pub(crate) enum Verb {
         /// Only in this role: Started, Promoted or Unpromoted
         #[arg(long)]
         role: Option<String>,
-        /// What happens when the ticket is lost: stop, demote, fence or freeze
+        /// Action on loss of the ticket: stop, demote, fence or freeze
         #[arg(long)]
         loss_policy: Option<String>,
         #[command(flatten)]
@@ -127,14 +127,14 @@ pub(crate) enum Verb {
     Order(Order),
     /// Keep resources together, or apart
     Colocation(Colocation),
-    /// List all constraints, or those on a resource and on what it is a part of
+    /// List all constraints, or only those on a resource and its parents
     List {
         /// The resource
         rsc: Option<String>,
     },
     /// Delete constraints
     Delete {
-        /// Their ids
+        /// Constraint ids
         #[arg(required = true)]
         ids: Vec<String>,
     },
@@ -148,7 +148,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let id = id.unwrap_or_else(|| free_id(cib, &format!("location-{rsc}-rule")));
             let rule = text::words_of(&rule)?;
             let mut words = vec![id, rsc.clone(), "rule".to_owned()];
-            // Without one, the rule would have no effect.
+            // A rule without a score has no effect.
             let is_score =
                 |word: &String| word.starts_with("score=") || word.starts_with("score-attribute=");
             let has_score = rule.iter().any(is_score);

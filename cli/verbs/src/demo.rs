@@ -1,7 +1,7 @@
-//! `systole demo`: a real three-node cluster on this machine, and a failover to watch.
+//! `systole demo`: runs a real three-node cluster on this machine and shows a failover.
 //!
-//! Every node is a simulated host (namespaces) with its own BMC, and runs the real daemon;
-//! nothing but this program is needed, and not even root.
+//! Every node is a simulated host (namespaces) with its own BMC, and runs the real daemon. It requires
+//! neither other programs nor root.
 
 mod database;
 mod steps;
@@ -32,24 +32,24 @@ const CLIENT: &str = "client";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const PORT: u16 = 80;
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two looks at the status; what stays for one is shown.
+/// Status poll interval; a status is shown once it is stable for one interval.
 const LOOK: Duration = Duration::from_millis(200);
-/// Log-in of the BMCs, which nobody outside of the demo can reach.
+/// BMC credentials. The BMCs are unreachable from outside the demo.
 const BMC_USER: &str = "admin";
 const BMC_PASSWORD: &str = "demo-password";
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// End after the failover instead of waiting for Ctrl-C
+    /// Exit after the failover instead of waiting for Ctrl-C
     #[arg(long)]
     once: bool,
     /// Fail over a PostgreSQL database while a client writes; needs root and PostgreSQL
     #[arg(long)]
     database: bool,
-    /// Folder for the hosts' disks and logs
+    /// Directory for the hosts' disks and logs
     #[arg(long)]
     work: Option<PathBuf>,
-    /// Be the demo's web service (used by the demo itself)
+    /// Run the demo's web service (internal)
     #[arg(long, hide = true)]
     serve: Option<u16>,
 }
@@ -64,11 +64,11 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let stop = watch_for_interrupt()?;
     let work = Work::new(args.work.as_deref())?;
     let result = Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.play(args));
-    // Ctrl-C is how it is meant to end, at any moment.
+    // Ctrl-C is a normal exit at any point.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
 
-/// The web service behind the VIP: says which host answers.
+/// The web service behind the VIP; responds with its host name.
 fn serve(port: u16) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
     let name = nix::unistd::gethostname().unwrap_or_default();
@@ -106,18 +106,18 @@ fn watch_for_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
 
 struct Demo {
     hosts: Hosts,
-    /// Whether the user is root, who needs no user namespace.
+    /// Root needs no user namespace.
     is_root: bool,
     stop: Arc<AtomicBool>,
 }
 
-/// What the client sees and the cluster tells, with wall-clock milliseconds.
+/// Client observations and cluster events, with wall-clock milliseconds.
 enum Seen {
     Answer { at_ms: u64, by: String },
     Event(Event),
 }
 
-/// Tells the user. Nobody may be reading any more: then it is still to be cleaned up.
+/// Prints a message. Ignores write errors, so that cleanup still runs if the reader has gone.
 fn say(text: &str) {
     let mut out = std::io::stdout();
     let _ = writeln!(out, "{text}").and_then(|()| out.flush());
@@ -174,7 +174,7 @@ impl Demo {
         let probe = self.probe(sender.clone())?;
         self.wait_for_answer(&seen, None)?;
         let up = begun.elapsed();
-        // The web service answers before its start is over and known everywhere.
+        // The web service responds before its start has completed and propagated.
         thread::sleep(Duration::from_secs(1));
         say(&format!(
             "\nThe VIP {VIP} answers {:.2} s after the hosts were powered on.\n",
@@ -213,7 +213,7 @@ impl Demo {
         Ok(())
     }
 
-    /// The folder of a node's socket, as seen from outside of the host.
+    /// A node's socket directory, as seen from outside the host.
     fn run_dir(&self, node: &str) -> anyhow::Result<PathBuf> {
         Ok(self.hosts.root(node)?.join("run/systole"))
     }
@@ -292,7 +292,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Asks the VIP from the client host every few milliseconds; ends when the flag is set.
+    /// Polls the VIP from the client host every few milliseconds, until the flag is set.
     fn probe(&self, sender: mpsc::Sender<Seen>) -> anyhow::Result<Arc<AtomicBool>> {
         let end = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&end);
@@ -312,7 +312,7 @@ impl Demo {
         Ok(end)
     }
 
-    /// Waits until the VIP answers, from another host than `not`; who answers, and when.
+    /// Waits until a host other than `not` answers on the VIP. Returns that host and the time.
     fn wait_for_answer(
         &self,
         seen: &mpsc::Receiver<Seen>,
@@ -343,7 +343,7 @@ impl Demo {
         status::text_of(&mut Session::over(self.client_of(node)?, false))
     }
 
-    /// A node that was up all the time.
+    /// Runs the failover and returns a surviving node.
     fn fail_over(
         &self,
         sender: &mpsc::Sender<Seen>,
@@ -393,13 +393,13 @@ impl Demo {
         })?;
         let back = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
         say(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
-        // What runs there is probed before the node counts as ready.
+        // The node counts as ready only after its resources are probed.
         thread::sleep(Duration::from_millis(500));
         self.show_status(survivor)?;
         Ok(survivor)
     }
 
-    /// Says what to try, and shows the status whenever it has changed, until the user ends it.
+    /// Prints suggestions, then shows each status change until interrupted.
     fn linger(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
         say("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
         let exe = std::env::current_exe().context("cannot find this program")?;
@@ -432,7 +432,7 @@ impl Demo {
         let mut shown = self.status(NODES[0]).unwrap_or_default();
         loop {
             self.check_stop()?;
-            // Of a node that answers: any may be off by now.
+            // Use any node that responds: the user may have powered off any of them.
             if let Some(status) = NODES.iter().find_map(|node| self.status(node).ok()) {
                 if status == last && status != shown {
                     say(&format!("$ systole status\n{status}"));
@@ -445,7 +445,7 @@ impl Demo {
     }
 }
 
-/// A command line for people: without secrets, quoted where it has to be.
+/// Formats a command line for display, without secrets and quoted as needed.
 fn shown(words: &[String]) -> String {
     let word = |w: &String| match w.split_once('=') {
         Some(("password", _)) => "password=…".to_owned(),

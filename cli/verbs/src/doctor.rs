@@ -1,6 +1,6 @@
-//! `systole doctor`: whether this machine is ready to be a node.
+//! `systole doctor`: checks whether this machine is ready to be a node.
 //!
-//! [`facts`] looks at the machine and decides nothing; [`examine`] decides and looks at nothing.
+//! [`facts`] collects data about the machine; [`examine`] evaluates it without I/O.
 
 mod facts;
 mod multipath;
@@ -18,80 +18,78 @@ use serde::Serialize;
 use crate::print_json;
 pub(crate) use facts::others;
 
-/// Less free space than this, in MiB, is reported, and the daemon may not start with less than that.
+/// Free space thresholds in MiB: for a warning, and below which the daemon may fail to start.
 const SPACE_LOW: u64 = 500;
 const SPACE_MIN: u64 = 20;
 
-/// What to check.
+/// Files to check.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// The cluster's configuration
     #[arg(long, default_value = CONF)]
     config: PathBuf,
-    /// The cluster's CIB, whose agents and fence devices are tried (default: that of this node, if it
-    /// has been a member; `systole cib show` prints it on another one)
+    /// The cluster's CIB, whose agents and fence devices are tested (default: the local CIB, if this node has
+    /// been a member; run `systole cib show` on a member to get a copy)
     #[arg(long)]
     cib: Option<PathBuf>,
 }
 
-/// Questions that the binary answers, partly with the daemon's own code. An error has a reason and,
-/// after a semicolon, a remedy.
+/// Checks supplied by the binary, some using daemon code. Errors have the form `reason; remedy`.
 pub struct Probes {
-    /// Whether something keeps the clock right, if the system tells.
+    /// Whether the clock is synchronized, if known.
     pub clock: fn() -> Option<bool>,
-    /// Which of the nodes this host is.
+    /// Finds the configured node for this host.
     pub local: fn(&Config) -> Result<Option<Node>, String>,
-    /// Whether the key in this file can be used.
+    /// Validates a key file.
     pub key: fn(&Path) -> Result<(), String>,
 }
 
-/// What is known about the machine. What could not be found out is `None` or missing.
+/// Collected data about the machine. Unknown values are `None` or absent.
 #[derive(Default)]
 struct Facts {
-    /// Whether something keeps the clock right.
+    /// Whether the clock is synchronized.
     clock: Option<bool>,
-    /// What is wrong with `corosync.conf`, the host's place in it, or the key.
+    /// Errors in `corosync.conf`, the host's entry in it, or the key.
     refused: Vec<String>,
     links: Vec<Link>,
     /// Whether the daemon is running.
     has_daemon: bool,
-    /// Its release, if it says so.
+    /// The running daemon's version, if reported.
     running: Option<String>,
-    /// Programs of another cluster manager that are running.
+    /// Running processes of another cluster manager.
     others: Vec<String>,
-    /// Whether Systole uses the Corosync that runs here.
+    /// Whether Systole runs on top of the local Corosync.
     on_corosync: bool,
-    /// Whether the witness is left to `corosync-qdevice`.
+    /// Whether `corosync-qdevice` handles the witness.
     has_external_device: bool,
     /// Whether watchdogs are the only fence devices.
     has_only_watchdogs: bool,
-    /// Whether firewalld lets the other nodes in.
+    /// Whether firewalld allows traffic from the other nodes.
     let_in: Option<bool>,
     watchdog: Option<Watchdog>,
-    /// Disks that fencing uses, each with the number of paths that nothing combines: 0 for a multipath
-    /// device.
+    /// Fencing disks, each with its number of uncombined paths; 0 for a multipath device.
     disks: BTreeMap<PathBuf, usize>,
     has_multipathd: bool,
     /// Whether `fence_mpath` is used, and `multipath.conf` has no key for it.
     lacks_key: bool,
-    /// Folders with their free space in MiB.
+    /// Directories with their free space in MiB.
     space: Vec<(&'static str, u64)>,
     /// The schema of the CIB, if this release does not know it.
     newer_schema: Option<String>,
     /// Resources that cannot run here, each with the reason.
     unable: Vec<(String, String)>,
-    /// Fence devices that do not answer, each with the reason.
+    /// Unresponsive fence devices, each with the reason.
     silent: Vec<(String, String)>,
 }
 
 /// A link of this node.
 struct Link {
     number: u8,
-    /// As in the configuration.
+    /// The configured address.
     address: String,
-    /// What that means on this host.
+    /// The address as resolved on this host.
     ips: Vec<IpAddr>,
-    /// Whether one of them belongs to this host.
+    /// Whether any of `ips` is local.
     is_ours: bool,
     port: u16,
     /// Whether another program uses the port.
@@ -101,11 +99,11 @@ struct Link {
 struct Watchdog {
     device: String,
     exists: bool,
-    /// It cannot be disarmed.
+    /// The watchdog cannot be disarmed.
     no_way_out: bool,
 }
 
-/// Something to do before the machine joins a cluster.
+/// A problem to fix before the machine joins a cluster.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Finding {
     severity: Severity,
@@ -113,7 +111,7 @@ struct Finding {
     remedy: String,
 }
 
-/// Prints what is wrong. The exit status is 0 for nothing, 1 if the node cannot work, 190 for less.
+/// Prints the findings. Exit status: 0 for none, 1 if the node cannot work, 190 for warnings only.
 pub fn run(args: &Args, json: bool, probes: &Probes) -> i32 {
     let found = examine(&facts::gather(&args.config, args.cib.as_deref(), probes));
     match json {
@@ -265,7 +263,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-/// What is wrong with a link, and the remedy.
+/// Returns a link's problem, if any, and the remedy.
 fn link(link: &Link) -> Option<(String, &'static str)> {
     let Link { number, address, ips, is_ours, port, taken } = link;
     let place = format!("ring{number}_addr {address}");
@@ -287,7 +285,7 @@ fn link(link: &Link) -> Option<(String, &'static str)> {
     taken.then_some((what, "end it ('ss -lunp' shows it), or set another `mcastport`"))
 }
 
-/// What is wrong with the paths to a disk, and the remedy.
+/// Returns the problem with a disk's paths, if any, and the remedy.
 fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<(String, &'static str)> {
     let disk = disk.display();
     if paths == 0 && !has_multipathd {
@@ -326,7 +324,7 @@ mod tests {
         Link { number: 0, address: "a".into(), ips, is_ours: true, port: 5405, taken: false }
     }
 
-    /// The severity and the sentence of the only finding.
+    /// Severity and message of the only finding.
     fn only(facts: Facts) -> (Severity, String) {
         let mut found = examine(&facts);
         assert_eq!(found.len(), 1, "{found:?}");

@@ -1,4 +1,4 @@
-//! `systole stonith drill`: really fences a node at a time that suits, and knows whose turn it is.
+//! `systole stonith drill`: fences a node as a planned test, and tracks overdue drills.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -14,20 +14,20 @@ use crate::{print_list, warn};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The node to fence (default: show the last drill of each node, and whose is overdue)
+    /// The node to fence (default: show each node's last drill and whether it is overdue)
     node: Option<String>,
     /// Do not ask for confirmation
     #[arg(long, requires = "node")]
     yes: bool,
-    /// After how many days a drill is overdue
+    /// Number of days after which a drill is overdue
     #[arg(long, value_name = "DAYS", default_value_t = drill::EVERY_DAYS)]
     every: u32,
-    /// How long the node may take to hand over its resources, and to return, in seconds
+    /// Timeout in seconds for the node to hand over its resources, and to rejoin
     #[arg(long, value_name = "SECONDS", default_value_t = drill::PATIENCE.as_secs())]
     wait: u64,
 }
 
-/// Carries out a drill, or lists the last ones. The exit status tells whether one is overdue.
+/// Runs a drill, or lists the latest ones. The exit status indicates whether one is overdue.
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     if let Some(node) = &args.node {
         session.must_not_preview()?;
@@ -56,7 +56,7 @@ fn carry_out(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<(
     confirmed(session, node, Duration::from_secs(args.wait))
 }
 
-/// Carries out a drill to which the user has agreed.
+/// Runs a drill that the user has confirmed.
 pub(crate) fn confirmed(
     session: &mut Session,
     node: &str,

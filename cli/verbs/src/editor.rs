@@ -7,8 +7,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use tempfile::TempPath;
 
-/// A text that a person edits, in a file that only this user can read: it may hold passwords. The
-/// file is deleted with this value.
+/// A temporary file for editing, deleted on drop. Only the owner can read it, as it may contain passwords.
 pub(crate) struct Draft {
     path: TempPath,
 }
@@ -23,11 +22,11 @@ impl Draft {
         Ok(Draft { path: file.into_temp_path() })
     }
 
-    /// Has it edited in $VISUAL, else $EDITOR, else vi.
+    /// Opens the file in $VISUAL, else $EDITOR, else vi.
     pub(crate) fn edit(&self) -> anyhow::Result<()> {
         let editor = ["VISUAL", "EDITOR"].into_iter().find_map(std::env::var_os);
         let editor = editor.unwrap_or_else(|| "vi".into());
-        // As others do it, the variable may hold options too.
+        // By convention, the variable may include options.
         let mut command = Command::new("/bin/sh");
         command.args(["-c", "exec $0 \"$1\""]).arg(&editor).arg(&self.path);
         let status = command.status().context("cannot run /bin/sh")?;
@@ -39,12 +38,12 @@ impl Draft {
         &self.path
     }
 
-    /// Does not delete the file, and returns its path.
+    /// Keeps the file and returns its path.
     pub(crate) fn keep(self) -> anyhow::Result<PathBuf> {
         Ok(self.path.keep()?)
     }
 
-    /// Keeps the file unless all went well, and says where it is.
+    /// On error, keeps the file and reports its path.
     pub(crate) fn end<T>(self, result: anyhow::Result<T>) -> anyhow::Result<T> {
         let Err(error) = result else { return result };
         let path = self.keep()?;

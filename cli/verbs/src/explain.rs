@@ -12,13 +12,12 @@ use crate::session::Session;
 pub(crate) struct Args {
     /// The resource to explain (default: all planned actions)
     resource: Option<String>,
-    /// Explain why it is, or is not, on this node
+    /// Explain why the resource is, or is not, on this node
     #[arg(long, requires = "resource")]
     node: Option<String>,
 }
 
-/// Explains, and says which nodes are away: they may be the reason why
-/// something does not run where it should, or why nothing happens at all.
+/// Prints the explanation and any absent nodes, which may be why a resource is misplaced or nothing happens.
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     let (doc, away) = look(session)?;
     tell(args, doc, session.json, &away)?;
@@ -28,7 +27,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Why a resource is where it is, or why it is nowhere, in words.
+/// Explains a resource's placement, or why it is stopped, as text.
 pub(crate) fn text(cluster: &mut Cluster, resource: &str) -> anyhow::Result<String> {
     let (doc, away) = look(cluster)?;
     Ok(format!("{}{}", explain::of(doc, resource, None)?, missing(&away)))

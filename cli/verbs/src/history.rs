@@ -1,6 +1,6 @@
 //! `systole history`: configuration changes, the transitions that they caused, and undo.
 //!
-//! It reads the record kept by this node's daemon, so it works while the daemon is down.
+//! Reads the local daemon's history log directly, so it works while the daemon is down.
 
 mod list;
 mod place;
@@ -20,12 +20,12 @@ use serde_json::json;
 use crate::history::record::Record;
 use crate::print_json;
 
-/// A change is identified by the configuration version that it produced (`0.12`), a transition by
-/// its number and its DC's run (`17-3fa2`). Every node keeps its own record, readable by root only;
-/// after a power loss the last entries may be missing.
+/// A change is identified by the configuration version that it produced (`0.12`), a transition by its number
+/// and its DC's run (`17-3fa2`). Every node keeps its own log, readable by root only; after a power loss the
+/// last entries may be missing.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The daemon's state folder
+    /// The daemon's state directory
     #[arg(long, global = true, default_value = "/var/lib/pacemaker")]
     state_dir: PathBuf,
     #[command(subcommand)]
@@ -45,11 +45,11 @@ enum Verb {
     Compare {
         /// Id of a change or transition
         from: String,
-        /// Id of another one, or `now` for the running cluster
+        /// Id of another change or transition, or `now` for the running cluster
         #[arg(default_value = "now")]
         to: String,
     },
-    /// Compute a transition's plan again from its saved input and compare
+    /// Recompute a transition's plan from its saved input and compare the results
     Replay(replay::Args),
     /// Undo a change, after previewing its effects
     Undo(undo::Args),

@@ -1,7 +1,8 @@
-//! `systole import`: takes over what another program's file describes.
+//! `systole import`: imports another program's configuration.
 //!
-//! Each format has a module that applies the file to [`Found`], a copy of the cluster's CIB. Input that a module does
-//! not consume becomes a warning with its line: see [`words`] for pcs and crm, and [`yaml`] for Compose.
+//! Each format has a module that applies the file to [`Found`], a copy of the cluster's CIB. Input that a
+//! module does not consume becomes a warning with its line: see [`words`] for pcs and crm, and [`yaml`] for
+//! Compose.
 
 mod agents;
 mod compose;
@@ -33,15 +34,15 @@ use crate::{print_json, warn};
 use agents::Agents;
 use found::Found;
 
-/// Adds what the file describes to the configuration, after previewing the effects. A definition
-/// replaces the one with the same name; commands of pcs and crm have the effect that they have there. Exit status: 0 imported or already up to date, 10 changes pending (dry run), 11
-/// declined.
+/// Adds the contents of the file to the configuration, after previewing the effects. A definition replaces
+/// the one with the same name; pcs and crm commands behave as in those tools. Exit status: 0 imported or
+/// already up to date, 10 changes pending (dry run), 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// A Compose file, the output of 'crm configure show' or 'pcs config', or a script with commands of 'pcs' or
     /// 'crm configure'; `-` for standard input
     file: PathBuf,
-    /// What the file is (default: decided by its content)
+    /// Input format (default: detected from the content)
     #[arg(long, value_enum)]
     format: Option<Format>,
     #[command(flatten)]
@@ -57,11 +58,11 @@ pub(crate) struct Args {
 enum Format {
     /// A file for Docker Compose or podman-compose
     Compose,
-    /// What 'crm configure show' prints, or commands of 'crm configure'
+    /// Output of 'crm configure show', or 'crm configure' commands
     Crm,
-    /// Commands of pcs
+    /// pcs commands
     Pcs,
-    /// What 'pcs config' prints
+    /// Output of 'pcs config'
     PcsConfig,
 }
 
@@ -77,7 +78,7 @@ impl Format {
             content.find(|line| !line.starts_with('#') && *line != "---").unwrap_or_default();
         let is_json =
             first.starts_with('{') && text.split(['{', ',']).any(|key| begins_services(key.trim()));
-        // A script can write a Compose file, and a terminal session can include what pcs prints.
+        // A script can write a Compose file, and a terminal session can include pcs output.
         let creates = |line: &str| line.contains(" create ") && shell::mentions(line, "pcs");
         let defines = |line: &str| line.split_whitespace().next().is_some_and(crmsh::is_definition);
         let is_script = first.starts_with("pcs ") || text.starts_with("#!");
@@ -100,7 +101,6 @@ impl Format {
 }
 
 impl Args {
-    /// Whether a cluster is to be changed.
     pub(crate) fn needs_cluster(&self) -> bool {
         !self.print
     }
@@ -133,7 +133,7 @@ fn read(args: &Args, mut found: Found) -> anyhow::Result<Found> {
     Ok(found)
 }
 
-/// Prints what the file describes.
+/// Prints the imported configuration.
 pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
     let mut found = read(args, Found::without_cluster())?;
     let cib = found.finish(None)?;
@@ -167,8 +167,8 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     Ok(status)
 }
 
-/// Writes a file that only its owner can read. A script is read by a container's user as well, who does not need
-/// the way through its folder.
+/// Writes an owner-only file. Scripts are world-readable for the container's user, who does not need to
+/// traverse the private directory.
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let what =
         || format!("the configuration was changed, but {} cannot be written", path.display());
@@ -182,7 +182,7 @@ fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     std::fs::rename(path.with_extension("new"), path).with_context(what)
 }
 
-/// Creates the file that is to take the place of `path`.
+/// Creates the temporary file that will replace `path`.
 fn create_beside(path: &Path) -> std::io::Result<File> {
     let new = path.with_extension("new");
     if let Err(error) = std::fs::remove_file(&new)

@@ -1,8 +1,7 @@
 //! The operator's verbs, in one grammar: `systole NOUN VERB …`.
 //!
-//! With `--json`, results are data, and everything else is told on standard error, as one object per
-//! line: errors, warnings and progress. A verb that changes something does so in one CIB operation; an
-//! error says how to resolve it.
+//! With `--json`, results go to standard output; errors, warnings and progress go to standard error, one
+//! object per line. A verb makes its change in one CIB operation. Error messages include a remedy.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
@@ -24,7 +23,7 @@ macro_rules! complain {
     };
 }
 
-/// Tells what is not a result, such as progress. With `--json`, standard output is for results only.
+/// Prints progress and other non-result messages. With `--json`, standard output is reserved for results.
 macro_rules! tell {
     ($json:expr, $($part:tt)*) => {
         match $json {
@@ -90,16 +89,16 @@ pub struct DaemonArgs {
     /// The cluster's configuration
     #[arg(long, default_value = "/etc/corosync/corosync.conf")]
     pub config: PathBuf,
-    /// The folder for the CIB and other state
+    /// Directory for the CIB and other state
     #[arg(long, default_value = "/var/lib/pacemaker")]
     pub state_dir: PathBuf,
-    /// The folder for the socket (default: $SYSTOLE_RUN_DIR, else /run/systole)
+    /// Socket directory (default: $SYSTOLE_RUN_DIR, else /run/systole)
     #[arg(long)]
     pub run_dir: Option<PathBuf>,
     /// The local node's name, if the host name and addresses do not identify it
     #[arg(long)]
     pub node: Option<String>,
-    /// Leave membership and quorum to the Corosync that runs on this host
+    /// Use the Corosync running on this host for membership and quorum
     #[arg(long)]
     pub on_corosync: bool,
 }
@@ -110,7 +109,7 @@ pub struct RemoteArgs {
     /// The TCP port to listen on (default: `PCMK_remote_port`, else 3121)
     #[arg(long)]
     pub port: Option<u16>,
-    /// The folder for the socket (default: $SYSTOLE_RUN_DIR, else /run/systole)
+    /// Socket directory (default: $SYSTOLE_RUN_DIR, else /run/systole)
     #[arg(long)]
     pub run_dir: Option<PathBuf>,
 }
@@ -127,10 +126,10 @@ pub struct WitnessArgs {
     /// Whether connections use TLS
     #[arg(long, value_enum, default_value_t = Tls::On)]
     pub tls: Tls,
-    /// Accept nodes with TLS but without a certificate of their cluster
+    /// Accept TLS connections from nodes without a client certificate
     #[arg(long)]
     pub without_client_certificate: bool,
-    /// Of two halves, the one that had the vote keeps it, unless the nodes say otherwise
+    /// In an even split, the partition that had the vote keeps it, unless the nodes configure otherwise
     #[arg(long)]
     pub keep_active_partition_tie_breaker: bool,
     /// The maximum number of connected nodes
@@ -144,7 +143,7 @@ pub struct WitnessArgs {
 /// Whether the witness uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tls {
-    /// If the node wants it
+    /// If the node requests it
     On,
     /// Never
     Off,
@@ -160,12 +159,11 @@ pub enum Outer {
     Witness(WitnessArgs),
     /// Run the daemon of a remote node.
     Remote(RemoteArgs),
-    /// Generate a key and write it to this file. [`tell_key`] tells the result, as JSON if the second
-    /// value says so.
+    /// Generate a key in this file. [`tell_key`] reports the result, as JSON if the flag is set.
     Keygen(PathBuf, bool),
     /// Watch these disks for messages to the host with this name.
     WatchDisks(Vec<PathBuf>, Option<String>),
-    /// Run [`doctor`], with results as JSON if the second value says so.
+    /// Run [`doctor`], with JSON output if the flag is set.
     Doctor(DoctorArgs, bool),
 }
 
@@ -191,7 +189,7 @@ struct Cli {
 enum Noun {
     /// Run the cluster daemon on this node
     Daemon(DaemonArgs),
-    /// Run a witness, which decides for other clusters which part continues
+    /// Run a witness, which decides which partition of a split cluster keeps quorum
     Witness(WitnessArgs),
     /// Run the daemon of a remote node, which runs resources for a cluster without being a member
     ///
@@ -213,7 +211,7 @@ enum Noun {
     Explain(explain::Args),
     /// Apply a configuration file, after previewing its effects
     Apply(apply::Args),
-    /// Keep a change that was made with --confirm-within
+    /// Confirm a change made with --confirm-within
     Confirm,
     /// Import resources from a Compose file, or from a configuration of crm or pcs
     Import(import::Args),
@@ -221,11 +219,11 @@ enum Noun {
     History(history::Args),
     /// Compare what a running Pacemaker does with what Systole would do
     ///
-    /// Both plan again for the inputs that Pacemaker has saved, and each action that only one of them has is
-    /// listed. Nothing is changed. Pacemaker saves its inputs on the node that is its DC, so run this there. The
-    /// exit status is 1 if a plan differs, or could not be compared.
+    /// Runs both schedulers on the inputs that Pacemaker has saved, and lists each action that appears in
+    /// only one plan. Nothing is changed. Pacemaker saves its inputs on the DC, so run this command there.
+    /// The exit status is 1 if a plan differs or could not be compared.
     Compare(compare::Args),
-    /// Show how well the nodes hear each other: members, links, quorum
+    /// Show connectivity between the nodes: members, links and quorum
     Membership,
     /// Manage the cluster
     #[command(subcommand)]
@@ -273,10 +271,10 @@ enum Noun {
     /// Manage permissions: roles, users and groups
     #[command(subcommand)]
     Acl(acl::Verb),
-    /// Manage tickets, by which several sites agree on who runs a resource
+    /// Manage tickets, which determine which site may run a resource
     #[command(subcommand)]
     Ticket(ticket::Verb),
-    /// Keep values of parameters outside of the CIB
+    /// Store secret parameter values outside the CIB
     #[command(subcommand)]
     Secret(ticket::Secret),
     /// Show and change votes
@@ -284,39 +282,38 @@ enum Noun {
     Quorum(quorum::Verb),
     /// Check the configuration, and which failures it survives
     Verify(verify::Args),
-    /// Collect what is needed to analyse a problem
+    /// Collect diagnostic data for troubleshooting
     SupportBundle(report::Args),
     /// Run the web server: API, console and metrics (see 'systole web --help')
     Web(web::Args),
     /// Print a completion script for a shell
     Completion {
-        /// Which shell
+        /// The shell
         shell: clap_complete::Shell,
-        /// The program that it is for: `systole`, or a tool such as `crm_mon`
+        /// The program to complete: `systole`, or a tool such as `crm_mon`
         #[arg(default_value = "systole")]
         program: String,
     },
-    /// Print the names that may come after these words
+    /// Print completion candidates for these arguments
     #[command(hide = true)]
     Candidates {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
-    /// Print a manual page, or write all of them to a folder
+    /// Print a manual page, or write all pages to a directory
     Man {
         /// The page of a verb (`systole-cluster`), tool (`crm_mon`), agent (`ocf_systole_vip`) or
         /// file (`corosync.conf`)
         #[arg(default_value = "systole")]
         page: String,
-        /// Write all pages to this folder
+        /// Write all pages to this directory
         #[arg(long, value_name = "FOLDER", conflicts_with = "page")]
         all: Option<PathBuf>,
     },
 }
 
 impl Noun {
-    /// Whether it has no results that could be data: it runs until it is stopped, or prints something
-    /// in another format.
+    /// Whether the command has no JSON result: it runs until stopped, or prints another format.
     fn has_no_data(&self) -> bool {
         match self {
             Noun::Daemon(_)
@@ -333,7 +330,7 @@ impl Noun {
     }
 }
 
-/// The whole grammar.
+/// Builds the complete clap command.
 fn command() -> clap::Command {
     options::added(Cli::command()).after_long_help(outcome::help())
 }
@@ -354,7 +351,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
             return Ok(fail(text, crm_api::exit::USAGE, true));
         }
         Err(error) => {
-            // clap reports help and version as errors too. Nothing is lost if nobody reads them.
+            // clap reports help and version as errors too. Write failures can be ignored.
             let _ = error.print();
             return Ok(if error.use_stderr() { crm_api::exit::USAGE } else { 0 });
         }
@@ -455,18 +452,18 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
     Ok(cli_tools::print::exit_status(status))
 }
 
-/// The exit status that an error asks for.
+/// The exit status attached to an error.
 fn status_of(error: &anyhow::Error) -> Option<i32> {
     let unreadable = || error.is::<text_files::Error>().then_some(crm_api::exit::DATAERR);
     error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code).or_else(unreadable)
 }
 
-/// Gives an error this exit status, unless it has one.
+/// Attaches an exit status to an error, unless it already has one.
 fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
     cli_operator::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
 }
 
-/// An error with its causes. Some say themselves what has caused them.
+/// Formats an error chain. Some errors already include their cause.
 fn text_of(error: &anyhow::Error) -> String {
     let causes = error.chain().skip(1).map(ToString::to_string);
     causes.fold(error.to_string(), |text, cause| match text.contains(&cause) {
@@ -538,7 +535,7 @@ fn carry_out(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
     }
 }
 
-/// Tells what has become of [`Outer::Keygen`]. Returns the exit status.
+/// Reports the result of [`Outer::Keygen`]. Returns the exit status.
 pub fn tell_key(file: &Path, made: Result<(), String>, json: bool) -> i32 {
     if let Err(reason) = made {
         return fail(&reason, crm_api::exit::ERROR, json);
@@ -549,7 +546,6 @@ pub fn tell_key(file: &Path, made: Result<(), String>, json: bool) -> i32 {
     cli_tools::print::exit_status(crm_api::exit::OK)
 }
 
-/// Warns the user.
 fn warn(json: bool, text: &str) {
     match json {
         true => complain!("{}", serde_json::json!({ "warning": text })),
@@ -557,7 +553,7 @@ fn warn(json: bool, text: &str) {
     }
 }
 
-/// Tells what a program has to know as well. With `--json`, it is a warning.
+/// Prints a notice that scripts also need: with `--json`, it becomes a warning.
 fn note(json: bool, text: &str) {
     match json {
         true => warn(json, text),
@@ -565,8 +561,7 @@ fn note(json: bool, text: &str) {
     }
 }
 
-/// Prints what a command has done to the nodes, disks or files with these names: a sentence, or one line
-/// of JSON.
+/// Reports a command's outcome for the named nodes, disks or files: a sentence, or one line of JSON.
 fn print_done(json: bool, outcome: &str, names: &[&str], text: &str) {
     match json {
         true => outln!("{}", serde_json::json!({ "outcome": outcome, "names": names })),

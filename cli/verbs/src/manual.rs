@@ -1,7 +1,7 @@
 //! Manual pages and completion scripts.
 //!
-//! All of them follow from the tables that the program itself reads: the grammar of the verbs, the
-//! options of the compatible tools, the metadata of the built-in agents and the catalogue of settings.
+//! Both are generated from the tables that the program itself uses: the verb grammar, the options of the
+//! compatible tools, the metadata of the built-in agents and the settings catalogue.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::candidates::with_names;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAM: &str = "systole";
-/// The sections of the manual: administration, file formats, everything else.
+/// Manual sections: administration, file formats, miscellaneous.
 const COMMANDS: &str = "8";
 const FILES: &str = "5";
 const MORE: &str = "7";
@@ -87,7 +87,7 @@ fn pages(cli: Command) -> anyhow::Result<Vec<Page>> {
     Ok(pages)
 }
 
-/// The page of a verb, and those of the verbs below it.
+/// Generates the pages of a verb and its subcommands.
 fn of_verbs(command: &Command, pages: &mut Vec<Page>) -> anyhow::Result<()> {
     pages.push(of_command(command.clone())?);
     let mut below = command.get_subcommands().filter(|verb| !verb.is_hide_set());
@@ -105,14 +105,13 @@ fn of_command(command: Command) -> anyhow::Result<Page> {
     Ok(Page { name, section: COMMANDS, text })
 }
 
-/// A tool's command line, in the terms that pages and scripts are made from.
+/// Converts a tool's options to a clap command, for generating pages and scripts.
 fn command_of(tool: &Tool) -> Command {
     let command = Command::new(tool.name).about(tool.about).version(VERSION);
     let mut command = command.disable_help_flag(true).disable_version_flag(true);
     let (mut names, mut letters) = (BTreeSet::new(), BTreeSet::new());
     for opt in tool.options.iter().chain(&COMMON) {
-        // A tool's own options take precedence, as when they are parsed. `-?` and `-$` mean something
-        // else to a shell.
+        // A tool's own options take precedence, as in the parser. `-?` and `-$` are special to the shell.
         let letter = opt.short.filter(|c| c.is_ascii_alphanumeric() && letters.insert(*c));
         if names.insert(opt.long) {
             command = command.arg(argument(opt, letter));
@@ -143,7 +142,7 @@ fn argument(opt: &Opt, letter: Option<char>) -> Arg {
     letter.into_iter().fold(arg, Arg::short)
 }
 
-/// The beginning of a page that is not about a command.
+/// Starts a page that does not describe a command.
 fn begin(name: &str, section: &'static str, about: &str, description: &[&str]) -> Roff {
     let mut page = Roff::new();
     page.control("TH", [name, section, "", &format!("Systole {VERSION}"), ""]);
@@ -247,7 +246,7 @@ fn of_format(format: &Format) -> Page {
     end(format.name.to_owned(), format.section, page)
 }
 
-/// The heading that a setting is below, and its name there.
+/// A setting's heading, and its name under that heading.
 fn place(setting: &Setting) -> (String, &str) {
     match setting.name.rsplit_once('.') {
         Some((section, key)) if setting.area == CONF => (format!("section {section}"), key),

@@ -1,4 +1,4 @@
-//! `systole membership`: how well the nodes hear each other.
+//! `systole membership`: connectivity between the nodes.
 
 use cli_operator::status::VOTES_ONLY;
 use cli_operator::{absence, time};
@@ -7,7 +7,7 @@ use crm_api::{LinkHealth, Membership, PeerHealth};
 use crate::print_json;
 use crate::session::Session;
 
-/// How many absences are shown; JSON has all that the cluster remembers.
+/// Number of outages shown; JSON output includes all recorded ones.
 const ABSENCES: usize = 10;
 
 /// Shows members, suspects, links and quorum as the local node sees them.

@@ -18,11 +18,11 @@ pub(crate) enum Verb {
     List,
     /// Move all resources off a node, and keep them off
     ///
-    /// With --wait, this fails if the node is not empty in the end, and says what keeps each resource there.
+    /// With --wait, the command fails if resources remain on the node, and reports the reason for each.
     Standby {
         /// The node (default: the local one)
         node: Option<String>,
-        /// End the standby again if that fails; needs --wait
+        /// Undo the standby if resources remain on the node; requires --wait
         #[arg(long)]
         or_undo: bool,
     },
@@ -171,7 +171,7 @@ fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow
     if !or_undo || is_true(Some(&former)) {
         return Err(error);
     }
-    // The way back neither waits nor is refused.
+    // Force the undo, so that it neither waits nor is refused.
     session.force = true;
     set_permanent(session, &node, "standby", &former).with_context(|| {
         format!("{error:#}; {node} is still in standby: 'systole node unstandby {node}'")

@@ -1,4 +1,4 @@
-//! Verbs that are the same for all kinds of objects: tags, alerts, roles, bundles and so on.
+//! Verbs shared by all object kinds: tags, alerts, roles, bundles and so on.
 
 use clap::Subcommand;
 use cli_operator::edit::each;
@@ -9,36 +9,36 @@ use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Create one
+    /// Create an object
     Create {
-        /// Its name
+        /// Object name
         id: String,
-        /// What it consists of
+        /// Options and child elements
         words: Vec<String>,
     },
-    /// Set options and add parts; an empty value removes an option
+    /// Set options and add child elements; an empty value removes an option
     Update {
-        /// Its name
+        /// Object name
         id: String,
-        /// What to set and to add
+        /// Options to set and child elements to add
         #[arg(required = true)]
         words: Vec<String>,
     },
-    /// Remove parts
+    /// Remove child elements
     Remove {
-        /// Its name
+        /// Object name
         id: String,
-        /// The parts
+        /// Child elements to remove
         #[arg(required = true)]
         words: Vec<String>,
     },
-    /// Delete some, with what refers to them
+    /// Delete objects and all references to them
     Delete {
-        /// Their names
+        /// Object names
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// List all
+    /// List all objects
     List,
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn run(session: &mut Session, kind: &str, verb: Verb) -> anyhow::Resu
     }
 }
 
-/// Lists the objects of some kinds, as entries.
+/// Lists the objects of the given kinds as entries.
 pub(crate) fn list(session: &mut Session, kinds: &[&str]) -> anyhow::Result<()> {
     let found = object::list(&session.cib()?, kinds);
     print_list(session.json, &found, |object| object.text.clone());

@@ -1,4 +1,4 @@
-//! Options that many verbs have: which CIB they work on, and how they change it.
+//! Options shared by many verbs: the target CIB, and how changes are applied.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,11 +6,10 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-/// How long `--wait` waits unless it says so, in seconds.
+/// Default timeout of `--wait`, in seconds.
 const PATIENCE: &str = "3600";
 
-/// The nouns with `--file`, and whether their verbs change the configuration in ways that can be
-/// previewed and waited for.
+/// Nouns that accept `--file`, and whether their changes support preview and waiting.
 const NOUNS: [(&str, bool); 17] = [
     ("acl", true),
     ("alert", true),
@@ -31,24 +30,24 @@ const NOUNS: [(&str, bool); 17] = [
     ("verify", false),
 ];
 
-/// What a command line says about the CIB and its change.
+/// Parsed values of the shared options.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     /// Print results as JSON.
     pub(crate) json: bool,
     /// Accept invalid changes.
     pub(crate) force: bool,
-    /// The file with the CIB, in place of the running cluster.
+    /// CIB file to use instead of the running cluster.
     pub(crate) file: Option<PathBuf>,
     /// Only show what would change.
     pub(crate) dry_run: bool,
-    /// Wait for the effects of a change for so long.
+    /// Timeout for waiting for the effects of a change.
     pub(crate) wait: Option<Duration>,
 }
 
-/// Adds the options to the nouns that have them.
+/// Adds the options to the nouns that support them.
 pub(crate) fn added(command: Command) -> Command {
-    // The ids differ from those of arguments of single verbs, except where they mean the same.
+    // These ids must differ from per-verb argument ids, unless the meaning is the same.
     let file = Arg::new("cib_file")
         .long("file")
         .value_name("FILE")
@@ -80,11 +79,11 @@ impl Options {
         let mut options =
             Options { json: flag("json"), force: flag("force"), ..Options::default() };
         if let Some((_, noun)) = matches.subcommand() {
-            // Other nouns do not know these.
+            // Not all nouns define these options.
             let file = noun.try_get_one::<PathBuf>("cib_file").ok().flatten();
             let dry_run = noun.try_get_one::<bool>("dry_run").ok().flatten();
             let wait = noun.try_get_one::<u64>("wait").ok().flatten();
-            // A verb may have a default of its own, with which nobody has asked for anything.
+            // Ignore a verb's own default, which is not a request to wait.
             let wait = wait.filter(|_| noun.value_source("wait") == Some(ValueSource::CommandLine));
             options.file = file.cloned();
             options.dry_run = dry_run.copied().unwrap_or_default();

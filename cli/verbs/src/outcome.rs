@@ -7,7 +7,7 @@ pub(crate) const DECLINED: i32 = 11;
 /// A change would fail or have no effect, and was not forced.
 pub(crate) const UNSAFE: i32 = cli_tools::exit::UNSAFE;
 
-/// What the exit statuses mean. The manual has the same list.
+/// Descriptions of the exit statuses. The manual has the same list.
 pub(crate) const STATUSES: [(i32, &str); 16] = [
     (0, "done, or nothing to do"),
     (1, "failed for the reason that is printed"),
@@ -27,7 +27,7 @@ pub(crate) const STATUSES: [(i32, &str); 16] = [
     (190, "in order, with reservations (doctor, stonith audit, stonith drill, verify --faults)"),
 ];
 
-/// The list as a part of the help text.
+/// Formats the list for the help text.
 pub(crate) fn help() -> String {
     let lines = STATUSES.iter().map(|(status, meaning)| format!("  {status:>3}  {meaning}"));
     format!("Exit status:\n{}", lines.collect::<Vec<_>>().join("\n"))

@@ -1,4 +1,4 @@
-//! What a change does, as shown before it is made.
+//! Preview of a configuration change.
 
 use cib_xml::Doc;
 use cli_operator::change::{differences, effects};
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::print_json;
 
-/// The changes of the configuration, what the cluster does about them, and problems, in words.
+/// Formats the configuration changes, the resulting cluster actions and the warnings.
 pub(crate) fn paragraphs(changes: &[String], effects: &[String], warnings: &[String]) -> String {
     let mut text = String::new();
     for (title, lines) in
@@ -25,28 +25,25 @@ pub(crate) fn paragraphs(changes: &[String], effects: &[String], warnings: &[Str
     text
 }
 
-/// A change of the configuration, what follows from it, and what has become of it.
+/// A configuration change with its effects and outcome.
 #[derive(Serialize)]
 pub(crate) struct Preview {
     pub(crate) changes: Vec<String>,
     effects: Vec<String>,
     warnings: Vec<String>,
-    /// Changes of the agents' state that are left out.
+    /// Agent state changes that were skipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) left_alone: Vec<String>,
     pub(crate) outcome: Outcome,
 }
 
-/// What has become of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) enum Outcome {
-    /// There is nothing to change.
     #[serde(rename = "nothing to do")]
     NothingToDo,
-    /// It was only looked at.
+    /// Dry run only.
     #[serde(rename = "outstanding")]
     Outstanding,
-    /// It was made.
     #[serde(rename = "applied")]
     Applied,
 }
@@ -86,7 +83,7 @@ impl Preview {
         }
     }
 
-    /// Prints it with what has become of it.
+    /// Prints the preview and its outcome.
     pub(crate) fn tell(&self, json: bool) {
         if json {
             return print_json(self);

@@ -16,13 +16,13 @@ pub(crate) enum Verb {
     },
     /// Remove cluster options, so that their defaults apply
     Unset {
-        /// Names
+        /// Option names
         #[arg(required = true)]
         names: Vec<String>,
     },
     /// List the options that are set
     List,
-    /// Describe everything that can be configured, and say what of it has no effect
+    /// Describe all settings, and indicate which ones have no effect
     ///
     /// This includes attributes of resources and operations, parameters of fence devices,
     /// corosync.conf, the environment file, and the options of tools such as crm_mon.
@@ -33,7 +33,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Describe { name } => Ok(settings::describe(name.as_deref(), json)),

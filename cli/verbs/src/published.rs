@@ -8,8 +8,8 @@ use tests_surface::{Surface, check, of_command, of_results};
 
 use crate::{command, outcome};
 
-/// Verbs without a result, which refuse `--json` if they print something else. Those that can be previewed
-/// print the preview.
+/// Verbs without a result; they reject `--json` if they print other output. Those with a dry run print the
+/// preview.
 const QUIET: &[&str] = &[
     "completion",
     "confirm",

@@ -10,20 +10,20 @@ use crate::session::Session;
 pub(crate) enum Verb {
     /// Show members, votes and links
     Status,
-    /// Set the number of votes that are expected, until the next change of corosync.conf
+    /// Set the expected votes, until corosync.conf next changes
     Expect {
-        /// The votes of all nodes together
+        /// Total votes of all nodes
         votes: u32,
     },
-    /// Stop waiting for nodes that have not been seen since the start (`wait_for_all`)
+    /// Stop waiting for nodes that have not been seen since startup (`wait_for_all`)
     Unblock,
-    /// Manage the witness, a host outside of the cluster with a casting vote
+    /// Manage the witness, a host outside the cluster with a tie-breaking vote
     #[command(subcommand)]
     Device(device::Verb),
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Device(verb) => verb.run_alone(json).map_err(Verb::Device),

@@ -1,4 +1,4 @@
-//! `systole support-bundle`: what somebody else needs to analyse a problem.
+//! `systole support-bundle`: collects diagnostic data.
 
 use anyhow::Context;
 use cli_tools::COLLECTED;
@@ -8,16 +8,16 @@ use crate::{print_done, tool};
 
 const TOOL: &str = "crm_report";
 
-/// Collects configuration, status and logs in one archive, without passwords. Other nodes are asked by
+/// Collects configuration, status and logs in one archive, without passwords. Other nodes are reached over
 /// ssh.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Name of the archive, without ending; `-` prints it
+    /// Archive name without extension; `-` for standard output
     file: Option<String>,
-    /// When the problem began (default: 12 hours ago)
+    /// Start of the period to collect (default: 12 hours ago)
     #[arg(long)]
     from: Option<String>,
-    /// When the problem was over (default: now)
+    /// End of the period to collect (default: now)
     #[arg(long)]
     to: Option<String>,
     /// Collect from this node only
@@ -26,13 +26,13 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Whether the archive itself is printed.
+    /// Whether the archive goes to standard output.
     pub(crate) fn prints(&self) -> bool {
         self.file.as_deref() == Some("-")
     }
 }
 
-/// It must work while the daemon does not.
+/// Must work while the daemon is down.
 pub(crate) fn run(options: &Options, args: &Args) -> anyhow::Result<()> {
     let mut words = Vec::new();
     for (option, value) in [("--from", &args.from), ("--to", &args.to), ("--dest", &args.file)] {

@@ -54,7 +54,7 @@ pub(crate) enum Verb {
     Create(Box<Create>),
     /// Delete resources and all constraints on them
     Delete {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
     },
@@ -73,12 +73,12 @@ pub(crate) enum Verb {
     },
     /// Print a resource's configuration as XML
     Show {
-        /// Its name
+        /// Resource name
         id: String,
     },
     /// Set parameters, operations and more (an empty value removes one)
     Update {
-        /// Its name
+        /// Resource name
         id: String,
         /// Parameters NAME=VALUE …, then any number of `op ACTION NAME=VALUE …`, `meta NAME=VALUE …`
         /// and `utilization NAME=VALUE …`
@@ -87,7 +87,7 @@ pub(crate) enum Verb {
     },
     /// Set meta-attributes (an empty value removes one)
     Meta {
-        /// Its name
+        /// Resource name
         id: String,
         /// NAME=VALUE
         #[arg(required = true)]
@@ -95,92 +95,93 @@ pub(crate) enum Verb {
     },
     /// Start resources
     Enable {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
     },
     /// Stop resources and keep them stopped
     Disable {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
     },
     /// Resume managing resources
     Manage {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
     },
     /// Stop managing resources: leave them as they are, even if they fail
     Unmanage {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
     },
     /// Stop resources, start them again, and wait until they run
     Restart {
-        /// Their names
+        /// Resource names
         #[arg(required = true)]
         ids: Vec<String>,
-        /// How long one may take to stop, and all to start, in seconds. If the command is interrupted,
-        /// it starts again by then. The restart first waits for as long if a hold or disruption-min-running forbids it
+        /// Timeout in seconds for each resource to stop, and for all to start. If the command is interrupted,
+        /// a stopped resource starts again within this time. If a hold or disruption-min-running blocks the
+        /// restart, it first waits up to the same time
         #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
-        /// Restart the instances of a clone one after the other, promoted ones last. The time limit
-        /// applies to each; if one does not return, the others are left running
+        /// Restart the instances of a clone one at a time, promoted ones last. The timeout applies to each
+        /// instance; if one fails to start again, the others are left running
         #[arg(long)]
         rolling: bool,
     },
-    /// Ask that planned changes do not interrupt a resource for some time, where it runs now
+    /// Temporarily protect a resource from planned interruptions on its current nodes
     ///
-    /// Until then, changes that would stop, move or demote it there are refused, or wait if they have --wait.
-    /// Failures are recovered from without delay.
+    /// Until the hold expires, changes that would stop, move or demote the resource there are refused, or
+    /// wait if run with --wait. Failure recovery is not delayed.
     Hold {
-        /// Its name
+        /// Resource name
         id: String,
-        /// For how long, such as 2h; a week at most
+        /// Duration, such as 2h; at most one week
         #[arg(long = "for", value_name = "TIME")]
         period: String,
-        /// Why, for those who have to wait
+        /// Reason, shown to users whose changes are blocked
         #[arg(long)]
         reason: String,
     },
-    /// End the hold of a resource
+    /// Release the hold on a resource
     Release {
-        /// Its name
+        /// Resource name
         id: String,
     },
     /// Allow a clone to have promoted instances
     Promote {
-        /// Its name
+        /// Resource name
         id: String,
     },
     /// Keep all instances of a clone unpromoted
     Demote {
-        /// Its name
+        /// Resource name
         id: String,
     },
     /// Move a resource to a node, and keep it there until `clear`
     Move {
-        /// Its name
+        /// Resource name
         id: String,
-        /// Destination node (default: any other one than now)
+        /// Destination node (default: any node other than the current one)
         node: Option<String>,
         #[command(flatten)]
         limits: Limits,
     },
     /// Ban a resource from a node until `clear`
     Ban {
-        /// Its name
+        /// Resource name
         id: String,
-        /// Node to ban it from (default: the one where it runs)
+        /// Node to ban the resource from (default: its current node)
         node: Option<String>,
         #[command(flatten)]
         limits: Limits,
     },
     /// Remove the constraints created by `move` and `ban`
     Clear {
-        /// Its name
+        /// Resource name
         id: String,
     },
     /// Clear failures and probe the resources' current state again
@@ -209,31 +210,31 @@ pub(crate) enum Verb {
     },
     /// Run a resource or group on every node
     Clone {
-        /// Its name
+        /// Resource or group name
         id: String,
         /// Meta-attributes NAME=VALUE
         pairs: Vec<String>,
     },
     /// Run a resource or group on every node and promote one instance
     Promotable {
-        /// Its name
+        /// Resource or group name
         id: String,
         /// Meta-attributes NAME=VALUE
         pairs: Vec<String>,
     },
-    /// Run a resource once, and not as a clone
+    /// Convert a clone back to a single resource
     Unclone {
-        /// Its name, or that of the clone
+        /// Resource or clone name
         id: String,
     },
-    /// Show or set what a resource uses of a node's capacity (an empty value removes one)
+    /// Show or set a resource's utilization of node capacity (an empty value removes one)
     Utilization {
-        /// Its name
+        /// Resource name
         id: String,
         /// NAME=VALUE
         pairs: Vec<String>,
     },
-    /// Show how often resources have failed; `cleanup` resets it
+    /// Show resource fail counts; `cleanup` resets them
     Failcount {
         /// Only this resource
         id: Option<String>,
@@ -241,14 +242,14 @@ pub(crate) enum Verb {
         #[arg(long)]
         node: Option<String>,
     },
-    /// Show what a resource has to do with others: groups, clones and constraints
+    /// Show a resource's relations to others: groups, clones and constraints
     Relations {
-        /// Its name
+        /// Resource name
         id: String,
     },
-    /// Call a resource's agent on this node, without the cluster, to see what it says
+    /// Run a resource's agent on this node, bypassing the cluster, and show its output
     Debug {
-        /// What to have it do
+        /// The agent action to run
         action: Action,
         /// The resource
         id: String,
@@ -270,10 +271,10 @@ pub(crate) enum Verb {
     Template(objects::Verb),
 }
 
-/// What a preference for a node is limited to.
+/// Limits on a `move` or `ban` constraint.
 #[derive(Args)]
 pub(crate) struct Limits {
-    /// End it after this time, such as 30m
+    /// Expire the constraint after this time, such as 30m
     #[arg(long)]
     lifetime: Option<String>,
     /// Only for the promoted instance
@@ -281,20 +282,20 @@ pub(crate) struct Limits {
     promoted: bool,
 }
 
-/// What an agent can be called for.
+/// An agent action.
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Action {
     /// Start the resource
     Start,
-    /// Stop it
+    /// Stop the resource
     Stop,
-    /// Promote it
+    /// Promote the resource
     Promote,
-    /// Demote it
+    /// Demote the resource
     Demote,
-    /// Look whether it runs
+    /// Check whether the resource is running
     Monitor,
-    /// Check its parameters
+    /// Validate the resource's parameters
     Validate,
 }
 
@@ -304,7 +305,7 @@ pub(crate) enum Op {
     Add {
         /// The resource
         id: String,
-        /// Such as `monitor`
+        /// The action, such as `monitor`
         action: String,
         /// NAME=VALUE
         pairs: Vec<String>,
@@ -313,9 +314,9 @@ pub(crate) enum Op {
     Delete {
         /// The resource
         id: String,
-        /// Such as `monitor`
+        /// The action, such as `monitor`
         action: String,
-        /// Its interval, if there are several
+        /// The operation's interval, if there are several for this action
         interval: Option<String>,
     },
     /// Show or set defaults of operations (an empty value removes one)
@@ -326,7 +327,7 @@ pub(crate) enum Op {
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Agents { spec } => Ok(agents::list(spec.as_deref(), json)),
@@ -371,7 +372,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Restart { ids, timeout, rolling: false } => {
             let patience = Duration::from_secs(timeout);
-            // It is done when they run again.
+            // A restart is complete only when the resources are running again.
             session.wait_for_effects(patience)?;
             let consent = session.consent(patience);
             ids.iter().try_for_each(|id| resource::restart(session, id, patience, consent))
@@ -390,7 +391,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Move { id, node: Some(node), limits } => {
             place(session, &id, Some(node), Wish::Prefer, &limits)
         }
-        // It has to go anywhere else.
+        // Without a destination, ban the resource from its current node.
         Verb::Move { id, node: None, limits } => {
             placement::ensure_free(&session.cib()?, &id)?;
             place(session, &id, None, Wish::Ban, &limits)
@@ -474,7 +475,7 @@ fn defaults(session: &mut Session, kind: &str, pairs: &[String]) -> anyhow::Resu
     }
 }
 
-/// Sets the role of the clone that a resource is, or is a part of.
+/// Sets the role of a clone, given the clone or a resource in it.
 fn set_role(session: &mut Session, id: &str, role: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let within = relations::of(&cib, id)?.within;
@@ -505,7 +506,7 @@ fn each_meta(session: &mut Session, ids: &[String], text: &str) -> anyhow::Resul
     })
 }
 
-/// Says which resources stay stopped because of the group or clone that they are a part of.
+/// Warns about resources that stay stopped because their group or clone is disabled.
 fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()> {
     let view = view_of(session.cib()?);
     for id in ids {

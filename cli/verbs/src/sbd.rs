@@ -1,5 +1,5 @@
-//! `systole sbd`: fencing by messages on shared disks. Options and output are those of `sbd`, so that
-//! its users, and programs such as `fence_sbd`, find what they know.
+//! `systole sbd`: fencing by messages on shared disks. Options and output are compatible with `sbd`, for its
+//! users and for programs such as `fence_sbd`.
 
 use std::path::{Path, PathBuf};
 
@@ -26,26 +26,27 @@ pub(crate) struct Args {
     verb: Verb,
 }
 
-/// For `create`.
+/// Timeouts for `create`.
 #[derive(clap::Args)]
 struct Times {
     /// create: seconds after which the watchdog resets a host
     #[arg(short = '1', long, global = true, default_value_t = 5)]
     watchdog_timeout: u32,
-    /// create: seconds that a node waits when it takes a slot
+    /// create: seconds that a node waits when it allocates a slot
     #[arg(short = '2', long, global = true, default_value_t = 2)]
     allocate_timeout: u32,
-    /// create: seconds between two looks at the disk at most
+    /// create: maximum seconds between two polls of the disk
     #[arg(short = '3', long, global = true, default_value_t = 1)]
     loop_timeout: u32,
-    /// create: seconds after which a node has obeyed (default: twice the watchdog timeout)
+    /// create: seconds after which a message is assumed to have taken effect (default: twice the watchdog
+    /// timeout)
     #[arg(short = '4', long, global = true)]
     msgwait_timeout: Option<u32>,
 }
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Initialize the disks; the first megabyte of each is lost
+    /// Initialize the disks; overwrites the first megabyte of each
     Create,
     /// List the slots, with the last message to each node
     List {
@@ -58,23 +59,23 @@ enum Verb {
         #[arg(hide = true, value_parser = ["None"])]
         none: Option<String>,
     },
-    /// Give a node a slot, which it otherwise takes when it starts
+    /// Allocate a slot for a node; by default, a node allocates one at startup
     Allocate {
         /// The node
         node: String,
     },
-    /// Watch the disks of this host without a cluster: obey messages, and feed the watchdog
+    /// Watch this host's disks without a cluster: act on messages and feed the watchdog
     Watch,
     /// Send a message to a node, and wait until it has taken effect
     Message {
-        /// The node; LOCAL is this one
+        /// The node, or LOCAL for this one
         node: String,
         /// test, reset, off, crashdump, exit or clear
         message: String,
     },
 }
 
-/// One slot, as listed.
+/// A slot in `list` output.
 #[derive(Serialize)]
 struct Slot {
     device: PathBuf,
@@ -84,7 +85,7 @@ struct Slot {
     from: String,
 }
 
-/// One header.
+/// A header in `dump` output.
 #[derive(Serialize)]
 struct Dumped {
     device: PathBuf,
@@ -99,7 +100,7 @@ struct Dumped {
 }
 
 impl Args {
-    /// The disks, and the name of this host, if it is to watch them.
+    /// For `watch`, the disks and the local host name.
     pub(crate) fn watches(&self) -> Option<(Vec<PathBuf>, Option<String>)> {
         matches!(self.verb, Verb::Watch).then(|| (self.devices.clone(), self.local.clone()))
     }
@@ -209,7 +210,7 @@ fn dump(disks: &[PathBuf], json: bool) -> anyhow::Result<()> {
     for (device, result) in disks.iter().zip(results) {
         done.push(result.map(|header| headers.push(Dumped::new(device, &header))));
     }
-    // The words that programs look for.
+    // Other programs parse this wording.
     print_list(json, &headers, Dumped::text);
     for (disk, _) in disks.iter().zip(&done).filter(|(_, result)| result.is_err() && !json) {
         complain!("==Header on disk {} NOT dumped", disk.display());

@@ -21,27 +21,27 @@ use crate::options::Options;
 use crate::outcome::{OUTSTANDING, UNSAFE};
 use crate::preview::{Outcome, Preview};
 
-/// How often a waiting command says what it waits for.
+/// Interval between progress messages while waiting.
 const PROGRESS: Duration = Duration::from_secs(5);
 
-/// A connection to the local daemon, and how to talk to the user meanwhile.
+/// A connection to the local daemon, plus output and confirmation settings.
 pub(crate) struct Session {
     cluster: Cluster,
     /// Print results as JSON.
     pub(crate) json: bool,
     /// Accept invalid changes.
     pub(crate) force: bool,
-    /// The file with the CIB, if it is not that of the running cluster.
+    /// CIB file used instead of the running cluster.
     pub(crate) file: Option<PathBuf>,
     /// Whether to warn about problems that a change introduces.
     advises: bool,
-    /// Only show what changes do.
+    /// Only preview changes.
     dry_run: bool,
     /// Whether a dry run has found something to change.
     is_outstanding: bool,
-    /// How long to wait for the effects of changes, if at all.
+    /// Timeout for waiting for the effects of changes; `None` to not wait.
     wait: Option<Duration>,
-    /// The CIB before the changes whose effects are waited for.
+    /// The CIB before the changes being waited for.
     before: Option<Doc>,
 }
 
@@ -65,7 +65,7 @@ impl Session {
         Ok(Session::over(cli_tools::client::connect()?, json))
     }
 
-    /// Opens what the command line or the environment names: a file, or the running cluster.
+    /// Opens the CIB file given on the command line or in the environment, or else the running cluster.
     pub(crate) fn open(options: &Options) -> anyhow::Result<Session> {
         let path = options.file.clone().or_else(cli_tools::cib::local_path);
         let path = path.or_else(|| cli_tools::cib::env("CIB_file").map(Into::into));
@@ -90,7 +90,7 @@ impl Session {
                 .freeze("the standard input can only be read: save the CIB in a file to change it");
         }
         let Options { json, force, dry_run, wait, .. } = *options;
-        // What follows from any change has to be told apart from what was there before.
+        // Needed to distinguish the effects of a change from the prior state.
         let waits = wait.is_some() && !dry_run;
         let before = waits.then(|| cluster.cib()).transpose()?;
         Ok(Session { force, dry_run, wait, before, file: path, ..Session::with(cluster, json) })
@@ -124,7 +124,7 @@ impl Session {
         self.change_as(&|_| Ok(operation.clone()))
     }
 
-    /// The same with the change that `plan` derives from the present CIB.
+    /// Like `change`, with the operation that `plan` derives from the current CIB.
     pub(crate) fn change_as(
         &mut self,
         plan: &dyn Fn(&Doc) -> anyhow::Result<Operation>,
@@ -143,7 +143,7 @@ impl Session {
             let after = after.map_err(refused)?;
             return self.preview(&before, &after);
         }
-        // It is derived again if the CIB has changed meanwhile.
+        // The plan is recomputed if the CIB changes concurrently.
         let mut first = Some(operation);
         let before = self
             .change_with_consent(before, &mut |cib| first.take().map_or_else(|| plan(cib), Ok))?;
@@ -152,12 +152,11 @@ impl Session {
         Ok(())
     }
 
-    /// Warns the user.
     pub(crate) fn warn(&self, text: &str) {
         crate::warn(self.json, text);
     }
 
-    /// Refuses a dry run of something that cannot be previewed.
+    /// Rejects a dry run of a command that cannot be previewed.
     pub(crate) fn must_not_preview(&self) -> anyhow::Result<()> {
         match self.dry_run {
             true => Err(refusal(exit::USAGE, "this cannot be previewed: leave out --dry-run")),
@@ -190,7 +189,7 @@ impl Session {
         Err(refusal(UNSAFE, reason))
     }
 
-    /// What a change does if something speaks against it.
+    /// The policy for a disruptive change.
     pub(crate) fn consent(&self, patience: Duration) -> Consent {
         if self.force {
             return Consent::Forced;
@@ -211,7 +210,7 @@ impl Session {
         let consent = self.consent(self.wait.unwrap_or_default());
         let before = deletion::change(&mut self.cluster, cib, consent, plan)?;
         if self.before.is_some() {
-            // What has failed while it waited does not follow from it.
+            // Failures during the wait were not caused by this change.
             self.before = Some(before.clone());
         }
         Ok(before)
@@ -226,12 +225,12 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the command waits for what follows from its changes.
+    /// Whether the command waits for the effects of its changes.
     pub(crate) fn waits(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Has the command wait for what follows from it, whether or not that was asked for.
+    /// Makes the command wait for its effects, even without `--wait`.
     pub(crate) fn wait_for_effects(&mut self, patience: Duration) -> anyhow::Result<()> {
         let before = self.cib()?;
         self.wait.get_or_insert(patience);
@@ -239,11 +238,10 @@ impl Session {
         Ok(())
     }
 
-    /// Ends a command: waits for what follows from its changes, if that is wanted. Returns the exit
-    /// status.
+    /// Finishes a command, waiting for the effects of its changes if requested. Returns the exit status.
     ///
     /// # Errors
-    /// If that takes too long, or an operation fails meanwhile.
+    /// On timeout, or if an operation fails during the wait.
     pub(crate) fn finish(&mut self) -> anyhow::Result<i32> {
         let (Some(patience), Some(before)) = (self.wait, self.before.take()) else {
             return Ok(if self.is_outstanding { OUTSTANDING } else { exit::OK });
@@ -264,7 +262,7 @@ impl Session {
     }
 }
 
-/// The error for something that exists already, from the store's report.
+/// Builds an "already exists" error from the store's report.
 fn exists(report: &str) -> anyhow::Error {
     let report = Doc::parse(report).ok();
     let found = report.as_ref().and_then(|report| report.root().child("failed_update"));

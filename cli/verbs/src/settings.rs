@@ -1,4 +1,4 @@
-//! What can be configured.
+//! Describes the available settings.
 
 use anyhow::ensure;
 use cli_tools::args::{COMMON, Effect, Opt, Value};
@@ -6,7 +6,7 @@ use crm_settings::{Setting, all, find};
 
 use crate::print_json;
 
-/// The area of the options of Pacemaker's and Corosync's tools.
+/// The settings area for options of the Pacemaker and Corosync tools.
 const OF_TOOLS: &str = "option of a tool";
 
 /// Describes the settings with this name, or the options of this tool, or lists all.
@@ -35,7 +35,7 @@ fn named(name: Option<&str>) -> Vec<Setting> {
             settings.extend(options.iter().map(|option| of_tool(tool, option)));
         }
     }
-    // An option with several letters is in its table once for each.
+    // An option with several short forms has one table entry for each.
     settings.dedup_by(|next, first| (next.area, &next.name) == (first.area, &first.name));
     settings
 }
@@ -64,7 +64,7 @@ fn of_tool(tool: &str, option: &Opt) -> Setting {
     }
 }
 
-/// One line for each setting, area by area.
+/// One line per setting, grouped by area.
 fn list(settings: &[Setting]) -> String {
     let mut lines = Vec::new();
     for area in settings.chunk_by(|a, b| a.area == b.area) {

@@ -21,12 +21,12 @@ use crate::session::Session;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Keep it up to date. On a terminal, '?' shows the keys: explain, move, restart, clean up and more
+    /// Refresh continuously. On a terminal, '?' lists the keys: explain, move, restart, clean up and more
     #[arg(long)]
     watch: bool,
 }
 
-/// Changes that follow each other faster than this are shown together.
+/// Debounce interval for status changes.
 const SETTLE: Duration = Duration::from_millis(100);
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
@@ -45,7 +45,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     }
 }
 
-/// For programs, and for terminals that only print.
+/// Watch mode for scripts and non-interactive terminals.
 fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
     let mut events = Session::connect(session.json)?;
     events.ask(Request::Subscribe)?;
@@ -79,7 +79,7 @@ fn show(session: &mut Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The status for people.
+/// The status as human-readable text.
 pub(crate) fn text_of(session: &mut Session) -> anyhow::Result<String> {
     Ok(text(&status::of(session)?))
 }

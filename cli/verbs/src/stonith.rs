@@ -33,7 +33,7 @@ pub(crate) enum Verb {
     },
     /// Delete fence devices
     Delete {
-        /// Their names
+        /// Device names
         #[arg(required = true)]
         ids: Vec<String>,
     },
@@ -42,7 +42,7 @@ pub(crate) enum Verb {
         /// The fence agent, such as `fence_ipmilan`
         agent: String,
     },
-    /// Manage levels: which devices fence a node, and which if they fail
+    /// Manage fencing levels: the devices that fence a node, and their fallbacks
     #[command(subcommand)]
     Level(Level),
     /// List fence devices, or those that can fence a given node
@@ -78,9 +78,10 @@ pub(crate) enum Verb {
     },
     /// Show whether the fence devices of each node work, as the other nodes have verified
     Readiness,
-    /// Check on paper that every node can be fenced by every other one, whatever else fails
+    /// Check the configuration for whether every node can be fenced by every other node, despite other
+    /// failures
     Audit(audit::Args),
-    /// Fence a node to see that it works, after moving its resources away; or show whose turn it is
+    /// Test fencing by moving a node's resources away and fencing it, or show which nodes are due for a test
     Drill(drill::Args),
 }
 
@@ -90,17 +91,17 @@ pub(crate) enum Level {
     Add {
         /// The node
         node: String,
-        /// 1 is tried first
+        /// Level number; level 1 is tried first
         index: u32,
         /// Fence devices
         #[arg(required = true)]
         devices: Vec<String>,
     },
-    /// Delete a level, or all of a node
+    /// Delete one level, or all levels of a node
     Delete {
         /// The node
         node: String,
-        /// Its number
+        /// Level number
         index: Option<u32>,
     },
     /// List all levels
@@ -129,7 +130,7 @@ fn level(session: &mut Session, verb: Level) -> anyhow::Result<()> {
 }
 
 impl Verb {
-    /// Does what needs no running cluster; gives back what does.
+    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Describe { agent } => Ok(agents::describe(&named_device(&agent), json)),
@@ -212,7 +213,7 @@ fn is_device(cib: &Doc, resource: Node<'_>) -> bool {
     template.unwrap_or(resource).attr("class") == Some("stonith")
 }
 
-/// A fence device with these parameters, in the words of `stonith create`.
+/// Builds a fence device from `stonith create` arguments.
 pub(crate) fn device(id: &str, agent: &str, mut words: Vec<String>) -> anyhow::Result<Doc> {
     let agent = named_device(agent);
     if !words.iter().any(|word| word.starts_with("provides=")) && unfences(&agent) {
@@ -226,8 +227,8 @@ fn named_device(agent: &str) -> String {
     format!("stonith:{}", agent.trim_start_matches("stonith:"))
 }
 
-/// Whether nodes have to be unfenced by such a device before they run anything. The policy engine only
-/// knows it from the configuration.
+/// Whether this agent must unfence nodes before they run resources. The policy engine only learns this from
+/// the configuration.
 fn unfences(agent: &str) -> bool {
     let metadata = named(agent).ok().and_then(|agent| agent.metadata().ok());
     let agent = metadata.as_deref().and_then(FenceAgent::from_metadata);

@@ -1,4 +1,4 @@
-//! `systole ticket` and `systole secret`: what `crm_ticket` and `cibsecret` do.
+//! `systole ticket` and `systole secret`: equivalents of `crm_ticket` and `cibsecret`.
 
 use std::io::IsTerminal;
 
@@ -13,29 +13,29 @@ use crate::{print_json, tool};
 /// Verbs for tickets.
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// List tickets and whether this cluster has them
+    /// List tickets and whether they are granted to this cluster
     List,
-    /// Grant a ticket to this cluster; needs --force, as nobody checks that no other site has it
+    /// Grant a ticket to this cluster; requires --force, because other sites are not checked for the ticket
     Grant {
         /// The ticket
         ticket: String,
     },
-    /// Revoke a ticket from this cluster; needs --force
+    /// Revoke a ticket from this cluster; requires --force
     Revoke {
         /// The ticket
         ticket: String,
     },
-    /// Prepare to give a ticket up: nothing new is started with it
+    /// Put a ticket in standby before releasing it: no further resources are started with it
     Standby {
         /// The ticket
         ticket: String,
     },
-    /// End the standby of a ticket
+    /// Take a ticket out of standby
     Activate {
         /// The ticket
         ticket: String,
     },
-    /// Forget a ticket
+    /// Delete a ticket
     Delete {
         /// The ticket
         ticket: String,
@@ -63,7 +63,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
     tool::run(session, "crm_ticket", &[option, "--ticket", ticket])
 }
 
-/// What keeps secrets. It has no results as XML.
+/// The tool that manages secrets. It has no XML output.
 const TOOL: &str = "cibsecret";
 
 /// A parameter of a resource.
@@ -78,13 +78,13 @@ pub(crate) struct Parameter {
 /// Verbs for secrets.
 #[derive(Subcommand)]
 pub(crate) enum Secret {
-    /// Keep a value outside of the CIB; it is read from standard input
+    /// Store a value outside the CIB; it is read from standard input
     Set(Parameter),
     /// Print a secret
     Get(Parameter),
     /// Check that this node has a secret, and that it is unchanged
     Check(Parameter),
-    /// Move a value from the CIB to where secrets are kept
+    /// Move a value from the CIB to the secret store
     Stash(Parameter),
     /// Move a secret back into the CIB
     Unstash(Parameter),

@@ -1,4 +1,4 @@
-//! Verbs that a compatible tool carries out.
+//! Verbs that delegate to a compatible tool.
 
 use std::process::{Command, Stdio};
 
@@ -11,20 +11,19 @@ use crate::options::Options;
 use crate::session::Session;
 use crate::{print_json, warn};
 
-/// What a tool has to know to work on the CIB of this session.
+/// The options that point a tool at this session's CIB.
 pub(crate) fn options(session: &Session) -> anyhow::Result<Options> {
     session.must_not_preview()?;
     let (json, force, file) = (session.json, session.force, session.file.clone());
     Ok(Options { json, force, file, ..Options::default() })
 }
 
-/// Runs a tool for the CIB of this session, and fails as it does.
+/// Runs a tool on this session's CIB and propagates its failure.
 pub(crate) fn run(session: &Session, name: &str, words: &[&str]) -> anyhow::Result<()> {
     start(&options(session)?, name, words)
 }
 
-/// Runs a tool that has no results as data, and returns what it prints. What it says besides becomes
-/// warnings, or the error.
+/// Runs a tool without structured results and returns its output. Its stderr becomes warnings, or the error.
 pub(crate) fn output(options: &Options, name: &str, words: &[&str]) -> anyhow::Result<String> {
     let done = command(options, name, words).stdin(Stdio::inherit()).output();
     let done = done.with_context(|| format!("cannot run {name}"))?;
@@ -45,7 +44,7 @@ fn command(options: &Options, name: &str, words: &[&str]) -> Command {
     command
 }
 
-/// Runs a tool, which may also do without a cluster.
+/// Runs a tool, which may not need a cluster.
 pub(crate) fn start(options: &Options, name: &str, words: &[&str]) -> anyhow::Result<()> {
     let mut command = command(options, name, words);
     let failed = || format!("cannot run {name}");
@@ -61,7 +60,7 @@ pub(crate) fn start(options: &Options, name: &str, words: &[&str]) -> anyhow::Re
         let said: Vec<&str> = errors.flat_map(Node::all_children).map(Node::text).collect();
         (done.status, said.join("; "))
     } else {
-        // It says itself what is wrong.
+        // The tool prints its own errors.
         (command.status().with_context(failed)?, String::new())
     };
     if status.success() {

@@ -1,4 +1,4 @@
-//! `systole verify`: what is wrong with the configuration, and which failures it does not survive.
+//! `systole verify`: finds configuration errors and failures that the cluster would not survive.
 
 use anyhow::ensure;
 use cli_operator::verify::Findings;
@@ -11,11 +11,11 @@ use crate::session::Session;
 /// Exit status: 1 for an invalid configuration, 190 if some resources do not run, or do not survive each fault.
 #[derive(Default, clap::Args)]
 pub(crate) struct Args {
-    /// Try on paper what is left when something fails; with 2, also when two nodes are lost at a time
+    /// Simulate failures and show which resources survive; with 2, also simulate losing two nodes at once
     ///
-    /// Each member is lost and fenced, each node is put into standby, and each resource fails once. Nothing
-    /// happens in the cluster. Fence devices are assumed to work ('systole stonith audit' checks that), and
-    /// so are starts and stops. In a file, each node has one vote.
+    /// The simulation loses and fences each member, puts each node into standby, and fails each resource
+    /// once. The cluster is not affected. Fence devices are assumed to work ('systole stonith audit' checks
+    /// that), as are starts and stops. With a CIB file, each node has one vote.
     #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "1", value_parser = clap::value_parser!(u8).range(1..=2))]
     faults: Option<u8>,

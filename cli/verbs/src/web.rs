@@ -1,4 +1,4 @@
-//! `systole web`: runs the web server, which is a program of its own.
+//! `systole web`: runs the web server, which is a separate binary.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -17,7 +17,7 @@ pub(crate) struct Args {
     words: Vec<OsString>,
 }
 
-/// Becomes the web server: the one beside this program, or else in PATH.
+/// Execs the web server, found next to this binary or else in PATH.
 pub(crate) fn run(args: Args) -> anyhow::Result<i32> {
     let own = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
     let program = own.filter(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into());

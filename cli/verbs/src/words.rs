@@ -3,18 +3,18 @@
 /// A command of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Command {
-    /// The line on which it begins, from 1.
+    /// Starting line, 1-based.
     pub(crate) line: usize,
     pub(crate) words: Vec<String>,
-    /// A shell would fill in variables or the output of commands.
+    /// A shell would perform variable or command substitution.
     pub(crate) expands: bool,
 }
 
-/// A script in parts.
+/// A tokenized script.
 #[derive(Debug, Default)]
 pub(crate) struct Script {
     pub(crate) commands: Vec<Command>,
-    /// The line of a quotation mark without another one, from 1; the rest is in the last word.
+    /// 1-based line of an unterminated quote; the remaining text is in the last word.
     pub(crate) open_quote: Option<usize>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn script(text: &str) -> Script {
             (None | Some(('"', _)), '\\') => {
                 let next = chars.next();
                 line += usize::from(next == Some('\n'));
-                // Within quotes, it is only special before these.
+                // Within quotes, a backslash escapes only these characters.
                 let stays = quote.is_some() && !next.is_some_and(|next| "$`\"\\\n".contains(next));
                 let next = next.filter(|next| *next != '\n');
                 let kept = stays.then_some('\\').into_iter().chain(next);
@@ -77,7 +77,7 @@ fn finish(commands: &mut [Command], word: Option<String>, line: usize) {
     }
 }
 
-/// The words of a text that is one command.
+/// Splits a single command into words.
 pub(crate) fn split(text: &str) -> anyhow::Result<Vec<String>> {
     let Script { mut commands, open_quote } = script(text);
     anyhow::ensure!(open_quote.is_none(), "a quotation mark is missing in: {text}");

@@ -1,5 +1,4 @@
-//! Writes `corosync.conf`: creates it, and adds or removes a node. Everything else in the file is
-//! left as its owner wrote it.
+//! Creates `corosync.conf`, and adds or removes nodes. The rest of the file is preserved verbatim.
 
 use std::fmt::Write;
 use std::ops::Range;
@@ -11,12 +10,12 @@ use membership_conf::{Config, Node, parse_named};
 
 use super::host;
 
-/// A node to be, as `NAME=ADDRESS[,ADDRESS…]`; a name alone is its own address.
+/// A new node, as `NAME=ADDRESS[,ADDRESS…]`; the address defaults to the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NewNode {
     pub(crate) name: String,
     addresses: Vec<String>,
-    /// Whether it only votes.
+    /// Whether this is a vote-only node.
     pub(super) votes_only: bool,
 }
 
@@ -32,7 +31,7 @@ impl std::str::FromStr for NewNode {
             good(name) && addresses.iter().all(|address| good(address)),
             "'{text}' is not of the form NAME=ADDRESS[,ADDRESS…], with an address for each link"
         );
-        // ssh and scp would take it for an option.
+        // ssh and scp would parse it as an option.
         let is_option = name.starts_with('-') || addresses.iter().any(|a| a.starts_with('-'));
         ensure!(!is_option, "'{text}': a name or an address cannot begin with '-'");
         Ok(NewNode { name: name.to_owned(), addresses, votes_only: false })
@@ -40,7 +39,7 @@ impl std::str::FromStr for NewNode {
 }
 
 impl NewNode {
-    /// Whether the configured node is this one.
+    /// Whether `known` is the same node.
     pub(super) fn is(&self, known: &Node) -> bool {
         known.name.as_deref() == Some(&self.name)
             && known.addresses.values().eq(&self.addresses)
@@ -60,10 +59,10 @@ fn block(node: &NewNode, id: u32) -> String {
     text
 }
 
-/// A file for a new cluster.
+/// Generates the file for a new cluster.
 ///
 /// # Errors
-/// What the reader of the file says about it.
+/// If the parser rejects the result.
 pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<String> {
     check_value("the name of the cluster", cluster)?;
     let blocks: String = (1..).zip(nodes).map(|(id, node)| block(node, id)).collect();
@@ -78,7 +77,7 @@ pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<Strin
     Ok(text)
 }
 
-/// Refuses what would not be read back as one value: the file has no quoting.
+/// Rejects text that would not parse back as one value: the format has no quoting.
 fn check_value(what: &str, value: &str) -> anyhow::Result<()> {
     let is_special = |c: &char| c.is_control() || matches!(c, '{' | '}' | '\u{2028}' | '\u{2029}');
     let problem = match value.chars().find(is_special) {
@@ -98,10 +97,10 @@ fn check(text: &str) -> anyhow::Result<Config> {
     parse_named("the new corosync.conf", text).context("the result would not be valid")
 }
 
-/// `text` with another node, which gets the next free id.
+/// Adds a node to `text`, with the next free id.
 ///
 /// # Errors
-/// If the node is there already, or the result would not be valid.
+/// If the node already exists, or the result would be invalid.
 pub(super) fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::Result<String> {
     if config.nodes.iter().any(|known| known.name.as_deref() == Some(&node.name)) {
         bail!("node {} already exists", node.name);
@@ -122,10 +121,10 @@ pub(super) fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::
     settle(&text, decides_alone(config) && config.nodes.len() == 1)
 }
 
-/// `text` without a node.
+/// Removes a node from `text`.
 ///
 /// # Errors
-/// If there is no such node, or the result would not be valid.
+/// If there is no such node, or the result would be invalid.
 pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::Result<String> {
     let is_it = |node: &&Node| {
         node.name.as_deref() == Some(name) || node.addresses.values().any(|a| a == name)
@@ -138,13 +137,13 @@ pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::R
     settle(&kept.join("\n"), decides_alone(config) && config.nodes.len() == 3)
 }
 
-/// The most links that nodes can have.
+/// Maximum number of links per node.
 const LINKS: u8 = 8;
 
-/// `text` with another link, and the addresses that the nodes have on it.
+/// Adds a link to `text`, with each node's address on it.
 ///
 /// # Errors
-/// If a node has none, or the result would not be valid.
+/// If a node has no address, or the result would be invalid.
 pub(super) fn with_link(
     text: &str,
     config: &Config,
@@ -159,7 +158,7 @@ pub(super) fn with_link(
         bail!("there is no node {}", new.name);
     }
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    // From the last node on, as each new line moves all lines after it.
+    // Iterate in reverse, because each insertion shifts the following lines.
     for node in config.nodes.iter().rev() {
         let name = host::name(node);
         let new = addresses.iter().find(|new| new.name == name);
@@ -174,10 +173,10 @@ pub(super) fn with_link(
     checked(lines.join("\n"))
 }
 
-/// `text` without a link and its options.
+/// Removes a link and its options from `text`.
 ///
 /// # Errors
-/// If there is no such link, or no other one.
+/// If the link does not exist or is the only one.
 pub(super) fn without_link(text: &str, config: &Config, link: u8) -> anyhow::Result<String> {
     let exists = config.nodes.iter().any(|node| node.addresses.contains_key(&link));
     ensure!(exists, "there is no link {link}");
@@ -199,19 +198,19 @@ pub(super) fn without_link(text: &str, config: &Config, link: u8) -> anyhow::Res
     checked(lines.join("\n"))
 }
 
-/// The text of these lines, if it is valid.
+/// Validates the text and returns it.
 fn checked(lines: String) -> anyhow::Result<String> {
     let text = lines + "\n";
     check(&text)?;
     Ok(text)
 }
 
-/// The section of the quorum device, as the table of keys names it.
+/// Path of the quorum device section in the key table.
 pub(super) const DEVICE: &str = "quorum.device";
-/// The section in it for the checks of each node.
+/// Path of the heuristics subsection.
 pub(super) const HEURISTICS: &str = "quorum.device.heuristics";
 
-/// An option of the quorum device; one without a value is removed.
+/// A quorum device option; an empty value removes it.
 #[derive(Debug)]
 pub(super) struct DeviceOption {
     pub(super) section: &'static str,
@@ -225,10 +224,10 @@ impl DeviceOption {
     }
 }
 
-/// `text` with these options of the quorum device, which is added if there is none.
+/// Sets quorum device options in `text`, adding the device if necessary.
 ///
 /// # Errors
-/// If the result would not be valid.
+/// If the result would be invalid.
 pub(super) fn with_device(text: &str, options: &[DeviceOption]) -> anyhow::Result<String> {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     options.iter().try_for_each(|option| set(&mut lines, option))?;
@@ -240,10 +239,10 @@ pub(super) fn with_device(text: &str, options: &[DeviceOption]) -> anyhow::Resul
     Ok(text)
 }
 
-/// `text` without the quorum device.
+/// Removes the quorum device from `text`.
 ///
 /// # Errors
-/// If there is none, or the result would not be valid.
+/// If there is no device, or the result would be invalid.
 pub(super) fn without_device(text: &str, config: &Config) -> anyhow::Result<String> {
     let lines: Vec<&str> = text.lines().collect();
     let device = within(&lines, DEVICE).context("the file has no section 'device' in 'quorum'")?;
@@ -256,7 +255,7 @@ pub(super) fn without_device(text: &str, config: &Config) -> anyhow::Result<Stri
     Ok(text)
 }
 
-/// The lines of a section within others, named with dots.
+/// Line range of a nested section, given its dotted path.
 fn within(lines: &[&str], path: &str) -> Option<Range<usize>> {
     path.split('.').try_fold(0..lines.len(), |around, name| {
         let found = section(&lines[around.clone()], 0, name)?;
@@ -264,7 +263,7 @@ fn within(lines: &[&str], path: &str) -> Option<Range<usize>> {
     })
 }
 
-/// Sets an option where it stands, or else at the top of its section, which is added if it is missing.
+/// Updates an option in place, or inserts it at the top of its section, creating the section if necessary.
 fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
     let DeviceOption { section: path, name, value } = option;
     let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
@@ -282,7 +281,7 @@ fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
         lines.splice(end..end, [format!("{indent}{own} {{"), format!("{indent}}}")]);
         return set(lines, option);
     };
-    // The lines of the section itself, and the first section in it.
+    // Find the section's own lines and its first subsection.
     let (mut depth, mut own, mut inner) = (0, Vec::new(), None);
     for at in section.clone() {
         match lines[at].trim() {
@@ -309,7 +308,7 @@ fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the nodes decide about quorum without a witness.
+/// Whether quorum is decided without a witness.
 fn decides_alone(config: &Config) -> bool {
     config.quorum.enabled && config.quorum.device.is_none()
 }
@@ -327,7 +326,7 @@ fn settle(text: &str, two_node: bool) -> anyhow::Result<String> {
     checked(all.join("\n"))
 }
 
-/// The lines of the first section `name` at or after `from`, with its first and its last.
+/// Line range of the first section `name` at or after `from`, including its opening and closing lines.
 fn section(lines: &[&str], from: usize, name: &str) -> Option<Range<usize>> {
     let opens = |line: &str| line.trim().strip_suffix('{').is_some_and(|head| head.trim() == name);
     let start = (from..lines.len()).find(|at| opens(lines[*at]))?;

@@ -1,4 +1,4 @@
-//! The quorum device: a witness, which votes for one part of a cluster that has split.
+//! The quorum device: a witness that votes for one partition of a split cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use crate::session::Session;
 pub(crate) enum Verb {
     /// Add a witness: `add model net host=ADDRESS algorithm=ffsplit`
     Add(Options),
-    /// Change its options; an empty value removes one
+    /// Change the witness options; an empty value removes one
     Update(Options),
     /// Remove the witness
     Remove {
@@ -26,14 +26,14 @@ pub(crate) enum Verb {
         #[arg(long)]
         config: Option<PathBuf>,
     },
-    /// Show the connection of this node to the witness
+    /// Show this node's connection to the witness
     Status,
 }
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// NAME=VALUE as in corosync-qdevice(8), such as host=ADDRESS, tls=off or timeout=5000; after the word
-    /// `heuristics`, its options
+    /// NAME=VALUE as in corosync-qdevice(8), such as host=ADDRESS, tls=off or timeout=5000; heuristics
+    /// options follow the keyword `heuristics`
     #[arg(required = true)]
     words: Vec<String>,
     /// Change this file only, not the running cluster
@@ -42,7 +42,7 @@ pub(crate) struct Options {
 }
 
 impl Verb {
-    /// Changes a file, if the verb names one.
+    /// Runs the verb offline if it specifies a file.
     pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add(Options { words, config: Some(file) }) => {
@@ -101,8 +101,8 @@ fn must_exist(config: &Config) -> anyhow::Result<()> {
     }
 }
 
-/// The options in the words of `pcs quorum device`. Their names say which section they belong to, except
-/// for those of the heuristics.
+/// Parses options in `pcs quorum device` syntax. The name determines the section, except for heuristics
+/// options.
 fn options(words: &[String]) -> anyhow::Result<Vec<DeviceOption>> {
     let (mut found, mut is_heuristics) = (Vec::new(), false);
     let mut words = words.iter();
@@ -155,7 +155,7 @@ fn status(session: &mut Session) -> anyhow::Result<()> {
     if ring.device.is_none() {
         return Err(no_such("there is no witness; add one with 'systole quorum device add'"));
     }
-    // It has said why it fails.
+    // The tool has already printed its error.
     match cli_tools::run("corosync-qdevice-tool", &["--status".to_owned()]) {
         0 => Ok(()),
         code => Err(refusal(code, "the state of the connection is not known")),

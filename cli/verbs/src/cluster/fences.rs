@@ -1,4 +1,4 @@
-//! The fence devices of a new cluster: given on the command line, or asked for and tried.
+//! Fence devices for a new cluster: given on the command line, or entered interactively and tested.
 
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
@@ -23,16 +23,16 @@ use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use crate::session::Session;
 use crate::{stonith, words};
 
-/// How long a device may take to answer.
+/// Timeout for a device test.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Parameters that the cluster itself passes to fence agents.
 const GIVEN: [&str; 4] = ["action", "port", "plug", "nodename"];
-/// Parameters that most devices need, even if their agents do not say so.
+/// Parameters that most devices need, even if the agent does not mark them as required.
 const USUAL: [&str; 3] = ["ip", "username", "password"];
-/// Answers that are often the same for all nodes. Any other one may be what tells them apart: with it, a
-/// device would fence the wrong node, and report success.
+/// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
+/// make a device fence the wrong node and report success.
 const SHARED: [&str; 3] = ["agent", "username", "password"];
-/// The answer of who wants no device, or no further parameters.
+/// The answer that skips a device or any further parameters.
 const NONE: &str = "none";
 
 /// A fence device to be created.
@@ -58,11 +58,11 @@ impl FromStr for Device {
     }
 }
 
-/// Fence devices as the command line names them.
+/// Source of fence device definitions on the command line.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     Device(Device),
-    /// A file with one on each line. Passwords in it do not appear in the list of processes.
+    /// A file with one device per line. Keeps passwords out of the process list.
     File(PathBuf),
 }
 
@@ -95,7 +95,7 @@ impl Device {
         format!("fence-{}", self.nodes.join("-"))
     }
 
-    /// Its parameters, with the nodes that it is for unless they say so themselves.
+    /// The device's parameters, plus its target nodes unless the parameters already specify them.
     fn words(&self) -> Vec<String> {
         let mut words = self.parameters.clone();
         if !words.iter().any(|word| word.starts_with("pcmk_host_")) {
@@ -111,7 +111,7 @@ impl Device {
         Ok(text(&after) == text(cib))
     }
 
-    /// Has the device answer to this host, before the cluster gets to know it.
+    /// Tests the device from this host before it is added to the cluster.
     fn try_out(&self, session: &mut Session) -> anyhow::Result<()> {
         let before = session.cib()?;
         let after = change::after(&before, &creation(slice::from_ref(self))?)?;
@@ -130,22 +130,22 @@ fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
     Ok(Operation::Transaction(devices.iter().map(one).collect::<anyhow::Result<_>>()?))
 }
 
-/// Refuses devices that would give two nodes the same BMC or plug.
+/// Rejects devices that would give two nodes the same BMC or plug.
 pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Result<()> {
     let shared = newly_shared(before, &change::after(before, &creation(devices)?)?);
     ensure!(shared.is_empty(), "{}", shared.join("\n"));
     Ok(())
 }
 
-/// Creates the devices, or sets the parameters of those that are there. It does so at once: as long as one is missing, there is no need for a warning.
+/// Creates or updates the devices in one operation, without warning about devices that are still missing.
 pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
     let (before, operation) = (session.cib()?, creation(devices)?);
     session.check(&before, Some(&change::after(&before, &operation)?))?;
     session.change_quietly(operation)
 }
 
-/// Asks how the others can switch off a node, until a device works or is not wanted. `answers` are those
-/// for the node before, and `own` is this node.
+/// Prompts for a node's fence device until one works or the user skips it. `answers` are from the previous
+/// node; `own` is the local node.
 pub(super) fn ask(
     session: &mut Session,
     node: &str,
@@ -211,7 +211,7 @@ fn metadata(agent: &str) -> anyhow::Result<String> {
     agent.metadata().map_err(|reason| anyhow!(reason))
 }
 
-/// The parameters to ask for.
+/// The parameters to prompt for.
 fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
     let root = metadata.find("<resource-agent").unwrap_or(0);
     let doc = Doc::parse(&metadata[root..]).context("cannot parse the metadata of the agent")?;
@@ -226,7 +226,7 @@ fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
     Ok(wanted.filter_map(|parameter| parameter.attr("name").map(str::to_owned)).collect())
 }
 
-/// Asks on the terminal. The last answer to the same question is the default.
+/// Prompts on the terminal. The previous answer to the same question is the default.
 fn question(
     about: &str,
     key: &str,
@@ -257,7 +257,7 @@ fn read_line() -> anyhow::Result<String> {
     Ok(line)
 }
 
-/// Reads a line that the terminal does not show.
+/// Reads a line with terminal echo disabled.
 fn read_hidden() -> anyhow::Result<String> {
     let stdin = std::io::stdin();
     let before = tcgetattr(stdin.as_fd())?;

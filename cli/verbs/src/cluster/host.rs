@@ -1,11 +1,11 @@
-//! Which node of the configuration a host is.
+//! Matches a host to a configured node.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
 use membership_conf::{Config, Node};
 use serde::{Deserialize, Serialize};
 
-/// A host, as it describes itself.
+/// A host's self-reported name and addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Host {
     pub(super) name: String,
@@ -13,7 +13,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    /// This host.
+    /// The local host.
     pub(super) fn here() -> Host {
         let name = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
         let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
@@ -22,12 +22,11 @@ impl Host {
             let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
             v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
         });
-        // Every host has those of the loopback interface.
+        // Loopback addresses do not identify a host.
         Host { name, addresses: addresses.filter(|address| !address.is_loopback()).collect() }
     }
 
-    /// The node that has this host's name, or else one of its addresses. The daemon decides in the same
-    /// way.
+    /// Finds the node with this host's name, or else one of its addresses. The daemon uses the same rule.
     pub(super) fn among<'a>(&self, config: &'a Config) -> Option<&'a Node> {
         let short = self.name.split('.').next().unwrap_or_default();
         let named = |name: &str| config.nodes.iter().find(|n| n.name.as_deref() == Some(name));
@@ -39,14 +38,14 @@ impl Host {
         named(&self.name).or_else(|| named(short)).or_else(by_address)
     }
 
-    /// The name of the node that it is, or else its own.
+    /// The name of the matching node, or else the host name.
     pub(super) fn node_name<'a>(&'a self, config: Option<&'a Config>) -> &'a str {
         let node = config.and_then(|config| self.among(config));
         node.map_or(self.name.as_str(), name)
     }
 }
 
-/// The name of a node that [`super::conf::new_file`] has written, where each one has a name.
+/// The name of a node written by [`super::conf::new_file`], which names every node.
 pub(super) fn name(node: &Node) -> &str {
     node.name.as_deref().or(node.addresses.values().next().map(String::as_str)).unwrap_or_default()
 }

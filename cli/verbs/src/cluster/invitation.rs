@@ -1,10 +1,9 @@
-//! How a new node gets the cluster's configuration and key: over one connection to a member, with a
-//! token that an operator carries from one to the other.
+//! Transfers the cluster configuration and key to a new node over one connection to a member, authenticated
+//! by a token that the operator copies between them.
 //!
-//! The token contains a random secret and the member's address. Both sides prove that they know the
-//! secret, and agree on keys that cannot be computed from it later (Noise, pattern NNpsk0), so a
-//! token that remains in a terminal's history gives nothing away. It is only valid while the member
-//! waits: for one node, or for all nodes of a new cluster.
+//! The token contains a random secret and the member's address. Both sides prove knowledge of the secret and
+//! derive forward-secret keys (Noise, pattern NNpsk0), so a token left in a terminal's history reveals
+//! nothing. It is valid only while the member is listening: for one node, or for all nodes of a new cluster.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -23,29 +22,29 @@ use snow::{Builder, HandshakeState, TransportState};
 use super::host::Host;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
-/// Both sides have to speak the same version.
+/// Both sides must use the same protocol version.
 const PROLOGUE: &[u8] = b"systole cluster join 2";
-/// What the member says first to those whom it hears.
+/// First byte that the member sends on an accepted connection.
 const HEARD: u8 = b'+';
-/// The largest message of the Noise protocol, and what it adds to the content.
+/// Maximum Noise message size, and the overhead per message.
 const FRAME_MAX: usize = 65_535;
 const OVERHEAD: usize = 16;
-/// The largest configuration, with its key.
+/// Maximum size of the configuration plus key.
 const MESSAGE_MAX: usize = 1 << 20;
-/// How long a stranger may take to prove that he knows the secret.
+/// Timeout for an unauthenticated peer to complete the handshake.
 const PROOF_TIME: Duration = Duration::from_secs(5);
-/// How long the other side may take afterwards: the cluster changes its configuration meanwhile.
+/// Response timeout after authentication; covers the cluster's configuration change.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
-/// Strangers that are heard at the same time, and those with the same address; others are disconnected.
+/// Maximum concurrent unauthenticated connections, in total and per address; excess ones are closed.
 const STRANGERS_MAX: usize = 16;
 const FROM_ONE_MAX: usize = 2;
-/// How long a new node tries to be heard, and the pause in between.
+/// How long a new node retries connecting, and the retry interval.
 const HEARING_TIME: Duration = Duration::from_secs(60);
 const HEARING_PAUSE: Duration = Duration::from_millis(200);
-/// Nodes that wait for their files at the same time; others are disconnected, and can try again.
+/// Maximum number of nodes queued for their files; excess ones are disconnected and can retry.
 const GUESTS_MAX: usize = 16;
 
-/// What an operator enters on the new node.
+/// The join token that the operator enters on the new node.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Token {
     secret: [u8; 32],
@@ -74,19 +73,19 @@ impl FromStr for Token {
     }
 }
 
-/// What the member gives to the new node.
+/// The payload that the member sends to the new node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Grant {
     /// The new node's name.
     pub(super) name: String,
     /// The text of `corosync.conf`; `None` for a remote node.
     pub(super) conf: Option<String>,
-    /// The content of the key file, if there is one: that of the members, or that for remote nodes.
+    /// Contents of the key file, if any: the cluster key or the remote node key.
     pub(super) key: Option<Vec<u8>>,
 }
 
-/// A connection on which everything that is read until a handshake is over has to arrive in time: a
-/// limit for each read would let a stranger send one byte after the other.
+/// A connection with one deadline for the whole handshake: a per-read timeout would let an unauthenticated
+/// peer trickle bytes indefinitely.
 struct Limited {
     stream: TcpStream,
     until: Option<Instant>,
@@ -99,7 +98,7 @@ impl Limited {
         Ok(Limited { stream, until: Some(Instant::now() + time) })
     }
 
-    /// The other side has proved who it is: from now on, each read may take this long.
+    /// Switches from the handshake deadline to a per-read timeout, once the peer is authenticated.
     fn trust(&mut self, time: Duration) -> std::io::Result<()> {
         self.until = None;
         self.stream.set_read_timeout(Some(time))
@@ -119,14 +118,14 @@ impl Read for Limited {
     }
 }
 
-/// An encrypted connection; each side knows that the other one has the token.
+/// An encrypted connection, mutually authenticated by the token.
 pub(super) struct Channel {
     stream: Limited,
     noise: TransportState,
 }
 
 impl Channel {
-    /// Connects to the member that the token names.
+    /// Connects to the member specified in the token.
     pub(super) fn connect(token: &Token) -> anyhow::Result<Channel> {
         let until = Instant::now() + HEARING_TIME;
         let mut stream = loop {
@@ -153,7 +152,7 @@ impl Channel {
         hear(&mut stream, &mut noise).context(refused)?;
         let mut channel = Channel { stream, noise: noise.into_transport_mode()? };
         channel.stream.trust(ANSWER_TIME)?;
-        // A recording of the first message cannot be continued with this one.
+        // A replay of the first handshake message cannot be followed by this one.
         channel.send(&Host::here())?;
         Ok(channel)
     }
@@ -183,7 +182,6 @@ impl Channel {
         Ok(())
     }
 
-    /// Receives a value.
     pub(super) fn receive<T: DeserializeOwned>(&mut self) -> anyhow::Result<T> {
         let mut bytes = Vec::new();
         loop {
@@ -235,14 +233,14 @@ fn read_frame(stream: &mut Limited) -> anyhow::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// An open invitation. It ends when it is dropped.
+/// An open invitation; closed on drop.
 pub(super) struct Invitation {
     pub(super) token: Token,
     guests: Receiver<(Channel, Host)>,
     over: Arc<AtomicBool>,
 }
 
-/// For whom a token is valid.
+/// How many nodes may use a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Guests {
     One,
@@ -268,7 +266,7 @@ impl Invitation {
         Ok(Invitation { token, guests, over })
     }
 
-    /// Prints the token for a program, with the names of the new nodes: a line of JSON.
+    /// Prints the token and the names of the new nodes as one line of JSON.
     pub(super) fn print(&self, nodes: &[&str], minutes: u64) {
         let token = self.token.to_string();
         outln!("{}", serde_json::json!({ "token": token, "nodes": nodes, "minutes": minutes }));
@@ -283,17 +281,18 @@ impl Invitation {
 impl Drop for Invitation {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Release);
-        // The thread that accepts connections notices it with the next one.
+        // Wake the accept thread so that it sees the flag.
         let _ = TcpStream::connect_timeout(&self.token.member, PROOF_TIME);
     }
 }
 
-/// The addresses of those who are heard and have not proved yet that they know the secret.
+/// Addresses of connected peers that have not authenticated yet.
 #[derive(Default)]
 struct Strangers(Mutex<Vec<IpAddr>>);
 
 impl Strangers {
-    /// Whether there is room for another one. A host that only occupies places leaves some to others.
+    /// Whether another connection may be accepted. The per-address limit keeps one host from taking all
+    /// slots.
     fn admit(&self, from: IpAddr) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let alike = all.iter().filter(|other| **other == from).count();
@@ -310,7 +309,7 @@ impl Strangers {
     }
 }
 
-/// Hears everyone who connects, and passes on those who know the secret.
+/// Accepts connections and forwards the authenticated ones.
 fn listen(
     listener: &TcpListener,
     secret: [u8; 32],
@@ -331,11 +330,11 @@ fn listen(
         let (guests, over) = (guests.clone(), Arc::clone(over));
         let strangers = Arc::clone(&strangers);
         std::thread::spawn(move || {
-            // Of a token for one node, the first one who has it is the last.
+            // A single-node token is consumed by the first peer that authenticates.
             if let Ok(guest) = Channel::accept(stream, &secret)
                 && (expected == Guests::Many || !over.swap(true, Ordering::AcqRel))
             {
-                // If nobody waits any more, or too many do, the guest sees that the connection ends.
+                // If the receiver is gone or the queue is full, the connection is closed.
                 let _ = guests.try_send(guest);
             }
             strangers.dismiss(from);
@@ -418,7 +417,7 @@ mod tests {
         let mut stream = Limited::new(listener.accept().unwrap().0, PROOF_TIME).unwrap();
         stranger.write_all(&[0, 9, 1]).unwrap();
         assert_eq!(stream.read(&mut [0; 2]).unwrap(), 2);
-        // Its time is over, although there is more to read.
+        // The deadline has passed, although data is still available.
         stream.until = Some(Instant::now());
         assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::TimedOut);
         stream.trust(PROOF_TIME).unwrap();
@@ -445,7 +444,7 @@ mod tests {
         let invitation = open();
         let token = invitation.token.clone();
         drop(invitation);
-        // The listener closes when its thread has noticed.
+        // The listener closes once its thread sees the flag.
         let end = soon();
         while TcpStream::connect(token.member).is_ok() {
             assert!(Instant::now() < end, "it still listens");

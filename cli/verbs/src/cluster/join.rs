@@ -1,4 +1,4 @@
-//! Both sides of handing the cluster's configuration and key to a new node.
+//! Both sides of the transfer of the cluster configuration and key to a new node.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, IsTerminal, Write};
@@ -15,17 +15,17 @@ use super::invitation::{Channel, Grant, Token};
 use super::{local, remote};
 use crate::{doctor, note, print_done};
 
-/// The folder with the daemon's CIB.
+/// The daemon's CIB directory.
 const CIB: &str = "/var/lib/pacemaker/cib";
 
 #[derive(Args)]
 pub(crate) struct Join {
     /// The token; read from standard input if not given, so that other users cannot see it
     token: Option<String>,
-    /// Check this machine and start the daemon, now and whenever it boots
+    /// Check this machine, start the daemon and enable it at boot
     #[arg(long, conflicts_with = "config")]
     start: bool,
-    /// Replace the files of another cluster; its CIB is kept in another folder
+    /// Replace the files of another cluster; its CIB is moved to a backup directory
     #[arg(long)]
     force: bool,
     /// The file to write; the key is written next to it
@@ -47,7 +47,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     let token = match &verb.token {
         Some(token) => token.clone(),
         None => {
-            // A program knows what to send.
+            // Do not prompt in non-interactive JSON mode.
             if !json || std::io::stdin().is_terminal() {
                 complain!("Token:");
             }
@@ -81,7 +81,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     if verb.start { local::check_and_start(json) } else { Ok(()) }
 }
 
-/// What the node gets: this configuration and the key that belongs to it.
+/// Bundles `conf` and its key for the node.
 pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
     let config = parse_named(CONF, &conf)?;
     let key = config.totem.encrypted.then(|| local::key_of(Path::new(CONF), &config));
@@ -91,7 +91,7 @@ pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
     Ok(Grant { name: node.to_owned(), conf: Some(conf), key: key.map(read).transpose()? })
 }
 
-/// Gives a new node its files, or tells it why it gets none.
+/// Sends a new node its files, or the reason for refusal.
 pub(super) fn hand_over(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
     guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
     let name = granted?.name;
@@ -122,14 +122,14 @@ pub(super) fn write_files(
     key: Option<&[u8]>,
     json: bool,
 ) -> anyhow::Result<Config> {
-    // Elsewhere, the files are not for this host's daemon.
+    // Files in any other location are not used by the local daemon.
     let cib = (file == Path::new(CONF)).then_some(Path::new(CIB));
     replace_files(file, cib, conf, key, json)
 }
 
-/// Sets the CIB aside if it may be that of another cluster. The members would take it over if that cluster has
-/// had more views, and start its resources, even while they run there. Who has the key already was in the
-/// same cluster before. The configuration comes last, so whoever is interrupted can begin again.
+/// Backs up the CIB if it may belong to another cluster. If that cluster had more views, the members would
+/// adopt its CIB and start its resources, even while they still run there. A host that already has the key
+/// belonged to this cluster. The configuration is written last, so an interrupted run can be repeated.
 fn replace_files(
     file: &Path,
     cib: Option<&Path>,
@@ -158,7 +158,8 @@ fn replace_files(
     Ok(config)
 }
 
-/// Moves a CIB with its journal and backups to a new folder, which is returned. `None`: there is no CIB.
+/// Moves a CIB with its journal and backups to a new directory and returns that path; `None` if there is no
+/// CIB.
 fn set_aside(folder: &Path) -> std::io::Result<Option<PathBuf>> {
     let entries = match std::fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -185,7 +186,7 @@ fn set_aside(folder: &Path) -> std::io::Result<Option<PathBuf>> {
     Ok(Some(to))
 }
 
-/// Only the owner can read the file at any moment.
+/// Writes the key so that only the owner can ever read it.
 pub(super) fn write_key(path: &Path, key: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("/"));
     std::fs::create_dir_all(folder)?;
@@ -227,7 +228,7 @@ mod tests {
             names.sort();
             names
         };
-        // Data in a newer format is not moved, and the key stays.
+        // Data in a newer format is not moved, and the key is unchanged.
         let marker = root.join(crm_stored::STATE.marker);
         fs::write(&marker, "99\n").unwrap();
         let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), false);
@@ -239,7 +240,7 @@ mod tests {
         assert_eq!(names(&cib), ["other-cluster-1", "shadow.try"]);
         assert_eq!(names(&cib.join("other-cluster-1")), ["cib-1.raw", "cib.journal", "cib.xml"]);
         assert_eq!(fs::read(root.join("authkey")).unwrap(), b"new");
-        // If it gets its files again, its CIB may be the only one with the last changes.
+        // On a rejoin, this CIB may be the only one with the latest changes.
         fs::write(cib.join("cib.xml"), "new").unwrap();
         join();
         assert_eq!(names(&cib), ["cib.xml", "other-cluster-1", "shadow.try"]);

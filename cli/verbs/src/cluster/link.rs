@@ -1,4 +1,4 @@
-//! Links: the networks in which the nodes reach each other.
+//! Links: the networks that connect the nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -11,9 +11,9 @@ use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add a link: another network in which the nodes reach each other
+    /// Add a link: an additional network between the nodes
     Add {
-        /// The address of each node there, as NODE=ADDRESS
+        /// Each node's address on the new link, as NODE=ADDRESS
         #[arg(required = true)]
         nodes: Vec<NewNode>,
         /// Change this file only, not the running cluster
@@ -22,7 +22,7 @@ pub(crate) enum Verb {
     },
     /// Remove a link
     Remove {
-        /// Its number; `systole membership` shows it
+        /// Link number, as shown by `systole membership`
         number: u8,
         /// Change this file only, not the running cluster
         #[arg(long)]
@@ -31,7 +31,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Changes a file, if the verb names one.
+    /// Runs the verb offline if it specifies a file.
     pub(super) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add { nodes, config: Some(file) } => {

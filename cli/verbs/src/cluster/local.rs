@@ -25,16 +25,16 @@ const UNIT: &str = "systole.service";
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Make a new cluster, from one of its nodes
+    /// Create a new cluster; run this on one of its nodes
     ///
-    /// Writes corosync.conf and the key, starts this node, and gives the other nodes their files: with a
-    /// command to run on each, or by ssh. Then it asks for a fence device for each node, and tests them. If
-    /// it was interrupted, run the same command again.
+    /// Writes corosync.conf and the key, starts this node, and distributes the files to the other nodes,
+    /// either through a command that you run on each or over ssh. It then prompts for a fence device for each
+    /// node and tests the devices. If interrupted, run the same command again to resume.
     Setup(Setup),
     /// Show or validate this node's corosync.conf
     #[command(subcommand)]
     Config(ConfigVerb),
-    /// Make this node part of a running cluster, with a token from `systole cluster node add`
+    /// Join this node to a running cluster, with a token from `systole cluster node add`
     Join(Join),
     /// Start the daemon on this node
     Start(Service),
@@ -98,7 +98,7 @@ pub(crate) fn run(verb: Verb, json: bool) -> anyhow::Result<()> {
     }
 }
 
-/// Refuses `--all`, which other tools have.
+/// Rejects `--all`, which other tools support.
 pub(super) fn refuse_all(all: bool) -> anyhow::Result<()> {
     ensure!(!all, "Systole does not log in to other nodes; run this command on each node");
     Ok(())
@@ -128,14 +128,14 @@ fn copy_commands(file: &Path, config: &Config) -> Vec<String> {
     config.nodes.iter().map(command).collect()
 }
 
-/// The name of this node, for which no daemon has to answer.
+/// The local node name, determined without the daemon.
 pub(super) fn own_name() -> String {
     let config = read(Path::new(CONF)).ok().map(|(_, config)| config);
     let host = Host::here();
     host.node_name(config.as_ref()).to_owned()
 }
 
-/// Whether the file is there, and more than the example that Debian's package of Corosync installs.
+/// Whether the file exists and is not just the example from Debian's Corosync package.
 pub(super) fn belongs_to_a_cluster(file: &Path) -> bool {
     let is_example = |config: &Config| {
         let mut addresses = config.nodes.iter().flat_map(|node| node.addresses.values());
@@ -153,17 +153,17 @@ pub(super) fn read(file: &Path) -> anyhow::Result<(String, Config)> {
     Ok((text, config))
 }
 
-/// Replaces the file as a whole: it is the old or the new one at any moment.
+/// Replaces the file atomically.
 pub(super) fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let what = || format!("cannot write {}", file.display());
-    // A symbolic link stays one.
+    // Preserve symbolic links.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let folder = file.parent().with_context(what)?;
     std::fs::create_dir_all(folder).with_context(what)?;
     let new = file.with_extension("conf.new");
     let mut out = File::create(&new).with_context(what)?;
     if let Ok(old) = file.metadata() {
-        // Only root may give a file away; others can still change it.
+        // Only root can chown; ignore the error so that other users can still edit the file.
         let _ = fchown(&out, Some(old.uid()), Some(old.gid()));
         out.set_permissions(old.permissions()).with_context(what)?;
     }
@@ -181,7 +181,7 @@ pub(super) fn change(
     let new = parse_named(&file.display().to_string(), &text)?;
     write(file, text_files::encode_for(file, &text))?;
     if json {
-        // As a node that remains would tell it. None of these edits is one that needs a restart.
+        // Compute the changes as seen by a remaining node. None of these edits requires a restart.
         let me = new.nodes.first().map(|node| node.id).unwrap_or_default();
         let changes = membership_conf::changes(&config, &new, me).unwrap_or_default();
         let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();
@@ -268,18 +268,18 @@ fn validate(file: &Path, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether systemd runs this host, as sd_booted(3) decides.
+/// Whether the host was booted with systemd, as in sd_booted(3).
 pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Whether the daemon's unit runs.
+/// Whether the daemon's unit is active.
 fn is_active() -> anyhow::Result<bool> {
     let status = Command::new("systemctl").args(["is-active", "--quiet", UNIT]).status();
     Ok(status.context("cannot run systemctl")?.success())
 }
 
-/// Whether systemd has yet to finish stopping the daemon's unit.
+/// Whether systemd is still stopping the daemon's unit.
 pub(super) fn is_unit_stopping() -> bool {
     let state = || Command::new("systemctl").args(["is-active", UNIT]).output();
     has_systemd() && state().is_ok_and(|state| state.stdout.starts_with(b"deactivating"))
@@ -292,14 +292,14 @@ fn change_service(action: &str, service: &Service, json: bool) -> anyhow::Result
     Ok(())
 }
 
-/// Has systemd change the daemon's unit. Returns the outcome, in a word and in a sentence.
+/// Runs a systemctl action on the daemon's unit. Returns the outcome as a keyword and as a sentence.
 fn systemctl(action: &str, json: bool) -> anyhow::Result<(&'static str, &'static str)> {
     ensure!(
         has_systemd(),
         "this host does not run systemd: start 'systole daemon' with its own service manager"
     );
     let mut command = Command::new("systemctl");
-    // It names the links that it makes, which is not JSON.
+    // systemctl prints the symlinks that it creates, which is not JSON.
     let status = command.args([action, UNIT]).args(json.then_some("--quiet")).status();
     let status = status.context("cannot run systemctl")?;
     ensure!(status.success(), "systemctl {action} {UNIT} failed; see 'journalctl -u {UNIT}'");
@@ -316,9 +316,9 @@ fn systemctl(action: &str, json: bool) -> anyhow::Result<(&'static str, &'static
     })
 }
 
-/// Looks for what would prevent this machine from being a node, and starts the daemon if there is nothing.
+/// Runs the preflight checks and starts the daemon if they pass.
 pub(super) fn check_and_start(json: bool) -> anyhow::Result<()> {
-    // The doctor uses code of the daemon, which only the binary has.
+    // `doctor` needs daemon code, which only the binary links.
     let doctor = Command::new("/proc/self/exe").arg("doctor").output();
     let doctor = doctor.context("cannot check this machine")?;
     if !doctor.status.success() {

@@ -18,9 +18,9 @@ use super::{ensure_may_leave, join, local, reload, remote};
 use crate::session::Session;
 use crate::{note, print_done};
 
-/// Where new nodes get their files. The ring uses the same number with UDP.
+/// TCP port on which new nodes fetch their files. The ring uses the same UDP port.
 pub(super) const PORT: u16 = 5405;
-/// How long a node that is to be removed may take to stop its resources.
+/// Timeout for a node to stop its resources before removal.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
 const LOOK: Duration = Duration::from_millis(200);
 /// How long a node that has left stays in the configuration. A monitor that has just seen it as a member may still
@@ -36,7 +36,7 @@ pub(crate) enum Verb {
     Add(Add),
     /// Remove a node from the running cluster, after stopping it
     Remove {
-        /// Its name
+        /// Node name
         name: String,
         /// Change this file only, not the running cluster
         #[arg(long)]
@@ -44,21 +44,21 @@ pub(crate) enum Verb {
     },
     /// Add a remote node: a host that runs resources without being a member
     ///
-    /// Prints a token for `systole cluster join` on that host, which then gets the key for remote nodes, and
-    /// has the cluster connect to it.
+    /// Prints a token for `systole cluster join` on that host, which then receives the key for remote nodes.
+    /// The cluster is configured to connect to the host.
     AddRemote(AddRemote),
     /// Remove a remote node, after moving or stopping its resources
     RemoveRemote {
-        /// Its name
+        /// Node name
         name: String,
     },
     /// Add a guest node: let the cluster run resources inside a virtual machine or container that it manages
     ///
-    /// Prints a token for `systole cluster join` in it.
+    /// Prints a token for running `systole cluster join` inside the guest.
     AddGuest(AddGuest),
-    /// Remove a guest node; the resource that runs it stays
+    /// Remove a guest node, but keep the resource that runs it
     RemoveGuest {
-        /// Its name
+        /// Node name
         name: String,
     },
 }
@@ -67,9 +67,9 @@ pub(crate) enum Verb {
 pub(crate) struct Add {
     /// The node's name
     name: String,
-    /// Its address on each link (default: the name)
+    /// The node's address on each link (default: its name)
     addresses: Vec<String>,
-    /// It only votes: it runs no resources, and needs no fence device
+    /// Add a vote-only node, which runs no resources and needs no fence device
     #[arg(long)]
     votes_only: bool,
     #[command(flatten)]
@@ -79,13 +79,13 @@ pub(crate) struct Add {
     config: Option<PathBuf>,
 }
 
-/// How a new node can fetch its files.
+/// Options for serving the files to a new node.
 #[derive(Args)]
 pub(super) struct Offer {
-    /// How many minutes the token is valid
+    /// Token lifetime in minutes
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=1440))]
     expires: u64,
-    /// The TCP port on this node for the new one
+    /// Local TCP port that the new node connects to
     #[arg(long = "port", default_value_t = PORT)]
     port: u16,
 }
@@ -123,7 +123,7 @@ impl Add {
 }
 
 impl Verb {
-    /// Changes a file, if the verb names one.
+    /// Runs the verb offline if it specifies a file.
     pub(super) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add(add) if add.config.is_some() => Ok(add.node().and_then(|node| {
@@ -166,13 +166,13 @@ pub(super) fn own_address(session: &mut Session) -> anyhow::Result<IpAddr> {
 fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     let node = verb.node()?;
     let file = Path::new(CONF);
-    // Mistakes are reported now, and not to the one who enters the token.
+    // Validate now, so that errors are reported here and not on the joining node.
     text_with(file, &node)?;
     let mut guest = verb.offer.wait(session, &node.name)?;
     // The file may have changed in the meantime.
     let granted = text_with(file, &node).and_then(|(text, is_new)| {
         match is_new {
-            // What a program gets is the token, and the outcome.
+            // JSON output consists of only the token and the outcome.
             true if session.json => {
                 session.ask(Request::Reload { text: Some(text.clone()), new_key: false })?;
             }
@@ -188,8 +188,8 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The configuration with the node, and whether that is new. A node that is configured already gets
-/// its files again.
+/// Returns the configuration including the node, and whether the node is new. An existing node receives its
+/// files again.
 fn text_with(file: &Path, node: &NewNode) -> anyhow::Result<(String, bool)> {
     let (text, config) = local::read(file)?;
     let known = config.nodes.iter().find(|known| known.name.as_deref() == Some(&node.name));
@@ -247,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// The ports that a service of firewalld opens.
+    /// The ports that a firewalld service opens.
     fn opened(service: &str) -> Vec<String> {
         let service = Doc::parse(service).unwrap();
         let ports = service.root().children_named("port");

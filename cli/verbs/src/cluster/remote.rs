@@ -1,5 +1,5 @@
-//! Nodes that run resources without being members: remote nodes, to which a resource connects, and guest
-//! nodes, which are inside of the virtual machine or container that a resource runs.
+//! Nodes that run resources without being members: remote nodes, reached through a connection resource, and
+//! guest nodes, which run inside a virtual machine or container resource.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,23 +20,22 @@ use super::node::Offer;
 use crate::print_done;
 use crate::session::Session;
 
-/// What connects to a remote node.
+/// Agent of the connection resource.
 const AGENT: &str = "ocf:pacemaker:remote";
 /// The unit of a remote node's daemon.
 const UNIT: &str = "systole-remote";
-/// The meta-attribute that turns the inside of a resource into a guest node, and those that say how to
-/// reach it.
+/// The meta-attribute that defines a guest node, and its connection meta-attributes.
 const GUEST: &str = "remote-node";
 const REACHED_BY: [&str; 3] = ["remote-addr", "remote-port", "remote-connect-timeout"];
-/// How long the resources on a remote node may take to move or stop.
+/// Timeout for a remote node's resources to move or stop.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
 
 #[derive(Args)]
 pub(crate) struct AddRemote {
     /// The node's name
     name: String,
-    /// Its address (default: the name), parameters NAME=VALUE of the connection, such as `port=3122`, then
-    /// any number of `op ACTION NAME=VALUE …` and `meta NAME=VALUE …`
+    /// The node's address (default: its name), connection parameters NAME=VALUE such as `port=3122`, then any
+    /// number of `op ACTION NAME=VALUE …` and `meta NAME=VALUE …`
     words: Vec<String>,
     #[command(flatten)]
     offer: Offer,
@@ -46,15 +45,16 @@ pub(crate) struct AddRemote {
 pub(crate) struct AddGuest {
     /// The node's name
     name: String,
-    /// The resource that runs it
+    /// The resource that runs the guest
     resource: String,
-    /// How to reach it, if not by its name: remote-addr=…, remote-port=…, remote-connect-timeout=…
+    /// Connection settings (default: connect by node name): remote-addr=…, remote-port=…,
+    /// remote-connect-timeout=…
     pairs: Vec<String>,
     #[command(flatten)]
     offer: Offer,
 }
 
-/// Gives a host the key, and has the cluster connect to it.
+/// Sends the key to a host and creates its connection resource.
 pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()> {
     let AddRemote { name, words, offer } = verb;
     let is_address =
@@ -66,7 +66,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     let address = words.first().filter(is_address);
     let mut all = vec![format!("server={}", address.unwrap_or(name))];
     all.extend_from_slice(&words[usize::from(address.is_some())..]);
-    // Without one, a node that takes long to boot stays offline until somebody cleans up.
+    // Without a reconnect interval, a slow-booting node stays offline until a manual cleanup.
     if !all.iter().any(|word| word.starts_with("reconnect_interval=")) {
         all.insert(1, "reconnect_interval=60s".to_owned());
     }
@@ -74,7 +74,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     ensure_free(session, name)?;
     let plan = |cib: &Doc| resource::create(cib, &connection, Place::Alone);
     let before = session.cib()?;
-    // Mistakes are reported now, and not to the one who enters the token.
+    // Validate now, so that errors are reported here and not on the joining node.
     session.check(&before, change::after(&before, &plan(&before)?).ok().as_ref())?;
     hand_over_key(session, offer, name)?;
     session.change_as(&plan)?;
@@ -82,7 +82,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Gives the inside of a resource the key, and makes it a node.
+/// Sends the key to a guest and configures it as a node.
 pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Result<()> {
     let AddGuest { name, resource, pairs, offer } = verb;
     for pair in pairs {
@@ -107,7 +107,7 @@ pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Resul
     Ok(())
 }
 
-/// A change of a file is as quiet as others.
+/// Prints nothing when editing a CIB file, like other verbs.
 fn tell_added(session: &Session, name: &str) {
     if session.is_live() {
         let text = format!("{name} has the key, and the cluster connects to it.");
@@ -115,7 +115,7 @@ fn tell_added(session: &Session, name: &str) {
     }
 }
 
-/// Has the resources on a remote node move or stop, and removes it.
+/// Drains a remote node and removes it.
 pub(super) fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let remote = cib_model::remote_nodes(cib.root()).filter(|node| !node.is_guest);
@@ -143,7 +143,7 @@ pub(super) fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes a guest node a part of its resource again, of which the cluster knows nothing.
+/// Removes a guest node; the resource that hosts it remains.
 pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let all = resources(&cib).into_iter().flat_map(Node::descendants);
@@ -160,7 +160,7 @@ pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<
     let options = [GUEST].into_iter().chain(REACHED_BY);
     set_meta(session, resource, &options.map(|option| format!("{option}=")).collect::<Vec<_>>())?;
     if session.is_live() {
-        // Without its history, what still runs there would be started elsewhere as well.
+        // Once the node's history is deleted, resources still running there would also be started elsewhere.
         tell!(session.json, "Stopping the resources on {name}, or moving them to other nodes.");
         let after = settle::settle(session, STOP_TIME, |_| ())?;
         let remains = view_of(after).resources.iter().any(|r| *r.def.id == *name);
@@ -182,7 +182,7 @@ fn set_meta(session: &mut Session, id: &str, pairs: &[String]) -> anyhow::Result
     }
 }
 
-/// Nodes and resources have different names: the connection to a remote node has the name of that.
+/// Fails if a node or resource has this name: a connection resource is named after its remote node.
 fn ensure_free(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let nodes = view_of(cib.clone()).nodes;
@@ -191,7 +191,7 @@ fn ensure_free(session: &mut Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes what the cluster remembers of a node.
+/// Purges a node's state from the cluster.
 fn forget(session: &Session, name: &str) -> anyhow::Result<()> {
     if session.is_live() {
         let status = cli_tools::run("crm_node", &["--remove", name, "--force"].map(str::to_owned));
@@ -200,13 +200,13 @@ fn forget(session: &Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The file with the key, as `PCMK_authkey_location` says.
+/// Path of the key file, from `PCMK_authkey_location`.
 fn key_file() -> anyhow::Result<PathBuf> {
     let environment = Environment::from_files(text_files::read_optional)?;
     Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
 }
 
-/// Waits until the new node has fetched the key. To change a file, nobody needs it.
+/// Waits until the new node has fetched the key. Skipped when editing a CIB file.
 fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Result<()> {
     if !session.is_live() {
         return Ok(());
@@ -224,7 +224,7 @@ fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Re
     join::hand_over(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
 }
 
-/// Makes this host the node that a member has called it.
+/// Sets up this host as the remote node that the member named.
 pub(super) fn join(
     member: &mut Channel,
     grant: &Grant,

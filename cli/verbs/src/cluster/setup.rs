@@ -1,7 +1,6 @@
-//! `systole cluster setup`: makes a cluster from one of its nodes.
+//! `systole cluster setup`: creates a cluster from one of its nodes.
 //!
-//! Each step first looks whether it is done already, so the same command continues where it was
-//! interrupted.
+//! Each step is idempotent, so repeating the command resumes an interrupted setup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
@@ -30,12 +29,12 @@ use crate::apply::agrees;
 use crate::session::Session;
 use crate::{drill, note, print_done};
 
-/// How long the daemon may take to start, and the cluster to be at work once all nodes are there.
+/// Timeout for the daemon to start, and for the cluster to become operational once all nodes have joined.
 const START_TIME: Duration = Duration::from_secs(120);
-/// How long the nodes may take to try the fence devices.
+/// Timeout for the fence device tests.
 const TEST_TIME: Duration = Duration::from_secs(180);
 const LOOK: Duration = Duration::from_millis(250);
-/// The size of the key, as that of `systole keygen`.
+/// Key size, the same as in `systole keygen`.
 const KEY_BYTES: usize = 256;
 
 #[derive(Args)]
@@ -45,8 +44,8 @@ pub(crate) struct Setup {
     /// The nodes, each as NAME=ADDRESS[,ADDRESS…] with an address for each link
     #[arg(required = true)]
     nodes: Vec<NewNode>,
-    /// A fence device, as 'NODE AGENT NAME=VALUE …'. Repeat it for each node, or name a file with a device
-    /// on each line, as @FILE: other users cannot see the passwords then (default: ask)
+    /// A fence device, as 'NODE AGENT NAME=VALUE …'. Repeat for each node, or use @FILE to read one device
+    /// per line, which hides passwords from other users (default: prompt)
     #[arg(long, value_name = "DEVICE")]
     fence: Vec<Source>,
     /// Log in to the other nodes with ssh, instead of printing a command to run there
@@ -55,11 +54,11 @@ pub(crate) struct Setup {
     /// How many minutes to wait for the other nodes
     #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
     wait: u64,
-    /// The TCP port on this node for the other ones
+    /// Local TCP port that the other nodes connect to
     #[arg(long, default_value_t = node::PORT)]
     port: u16,
-    /// Replace the files of another cluster, with --ssh on the other nodes as well; its CIB is kept in
-    /// another folder
+    /// Replace the files of another cluster (with --ssh, also on the other nodes); its CIB is moved to a
+    /// backup directory
     #[arg(long)]
     force: bool,
     /// Only write this file, and print the next steps
@@ -102,7 +101,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     offer_drills(&mut session, own)
 }
 
-/// Refuses devices for unknown nodes, and those that would get the same name or switch the same host.
+/// Rejects devices for unknown nodes, and devices that would share a name or control the same host.
 fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
     let known = |name: &String| config.nodes.iter().any(|node| host::name(node) == name);
     if let Some(name) = devices.iter().flat_map(|device| &device.nodes).find(|name| !known(name)) {
@@ -149,7 +148,7 @@ fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Resu
     Ok(())
 }
 
-/// Writes the configuration and a new key, unless they are there for the same cluster.
+/// Writes the configuration and a new key, unless both already exist for this cluster.
 fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow::Result<()> {
     let file = Path::new(CONF);
     let is_same = |known: &Config| {
@@ -212,7 +211,7 @@ fn absent(session: &mut Session) -> anyhow::Result<BTreeSet<String>> {
     Ok(others.map(|(_, name, _)| name).collect())
 }
 
-/// Gives the other nodes their files, and waits until all of them are members.
+/// Distributes the files to the other nodes and waits until all have joined.
 fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Result<()> {
     let mut missing = absent(session)?;
     if missing.is_empty() {
@@ -270,7 +269,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     Ok(())
 }
 
-/// The files for a host, if it is one of the nodes that are missing.
+/// Returns the files for a host, if it is one of the missing nodes.
 fn admit(
     host: &Host,
     config: &Config,
@@ -292,10 +291,10 @@ fn reachable_name(node: &membership_conf::Node) -> String {
     if is_known { name.to_owned() } else { address.cloned().unwrap_or_default() }
 }
 
-/// Has hosts join over ssh, one after the other: each may ask for a password.
+/// Joins hosts over ssh, sequentially because each may prompt for a password.
 fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
     let force = if force { " --force" } else { "" };
-    // What is told there appears here. Its result is not that of this command.
+    // Remote output appears locally, but must not be mistaken for this command's result.
     let quiet = if json { " --json" } else { "" };
     let command = format!("systole cluster join --start{force}{quiet}");
     for host in hosts {
@@ -338,8 +337,8 @@ fn wait_for_work(session: &mut Session) -> anyhow::Result<()> {
     }
 }
 
-/// Has the resources of a new cluster stay where they run: by default they also move to spread better, and each
-/// move is an interruption. `None` if the cluster is not new.
+/// Sets a default stickiness for a new cluster: otherwise resources move to balance load, and each move is an
+/// interruption. `None` if the cluster is not new.
 fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
     let configuration = cib.root().child("configuration");
     let has = |name: &str| {
@@ -352,7 +351,7 @@ fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
     set_defaults(cib, "defaults", &["resource-stickiness=1".to_owned()]).map(Some)
 }
 
-/// Creates the given devices, and asks for those of nodes without one.
+/// Creates the given devices, and prompts for nodes that have none.
 fn make_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let mut new = Vec::new();
@@ -366,7 +365,7 @@ fn make_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::R
         let json = session.json;
         new.iter().for_each(|new| tell!(json, "Configured the fence device {}.", new.id()));
     }
-    // A program that an operator runs has his terminal, but does not answer.
+    // A script inherits the operator's terminal but does not answer prompts.
     if session.json || !std::io::stdin().is_terminal() {
         return Ok(());
     }
@@ -383,7 +382,7 @@ fn make_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::R
     Ok(())
 }
 
-/// Whether it is known if a node can be fenced. Of a device that is new, the nodes may not know yet.
+/// Whether a node's fence readiness is known. A new device may not have been tested yet.
 fn is_decided(readiness: &Readiness) -> bool {
     match readiness.state {
         Ready::Unknown => false,
@@ -392,7 +391,7 @@ fn is_decided(readiness: &Readiness) -> bool {
     }
 }
 
-/// Waits until all nodes have tried the fence devices, and tells the results as they come.
+/// Waits until all nodes have tested the fence devices, printing results as they arrive.
 fn test_devices(session: &mut Session) -> anyhow::Result<()> {
     let Response::Devices(devices) = session.ask(Request::FencingDevices { target: None })? else {
         bail!("an unexpected answer");
@@ -419,7 +418,7 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
     }
 }
 
-/// Says that the cluster is healthy, or what is missing.
+/// Reports that the cluster is healthy, or what is missing.
 fn conclude(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
     let (status, nodes) = (status::of(session)?, session.info()?.nodes);
     let mut missing = status.attention;

@@ -1,4 +1,4 @@
-//! `systole cluster stop`: has this node leave the cluster, and waits until its daemon has exited.
+//! `systole cluster stop`: makes this node leave the cluster, and waits until its daemon has exited.
 
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -16,27 +16,27 @@ use crate::{note, print_done};
 
 /// The default of `--wait`, in seconds: longer than the default of `shutdown-escalation`.
 const TIMEOUT_S: &str = "1800";
-/// How long `--no-wait` looks for something that prevents the node from leaving.
+/// How long `--no-wait` checks whether the shutdown is blocked.
 const DECISION_TIME: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How long to wait until the node has stopped; after that, the exit status is 124
+    /// Time to wait for the node to stop; on timeout, the exit status is 124
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = TIMEOUT_S, default_missing_value = TIMEOUT_S)]
     wait: u64,
-    /// Return once the node has begun to stop
+    /// Return as soon as the shutdown has begun
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
     #[arg(long, hide = true)]
     pub(super) all: bool,
 }
 
-/// Stops the daemon of the session, which listens at `socket`.
+/// Stops the session's daemon, which listens on `socket`.
 pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::at(socket);
-    // A remote node that no cluster is connected to can answer nothing else.
+    // Send this first: a disconnected remote node can answer no other request.
     session.ask(Request::Shutdown)?;
     let (name, began) = (local::own_name(), Instant::now());
     let text = "Stopping: this node will leave once its resources have moved or stopped.";
@@ -77,10 +77,10 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     Ok(())
 }
 
-/// How to tell whether a daemon still runs.
+/// A handle for checking whether the daemon is still running.
 enum Daemon {
     Process(Pid),
-    /// Its process is in another namespace.
+    /// The daemon's process is in another namespace.
     Socket(PathBuf),
 }
 
@@ -102,7 +102,7 @@ impl Daemon {
     }
 }
 
-/// Whether a process has exited, and its parent has not collected it yet.
+/// Whether a process has exited but has not been reaped.
 fn is_zombie(pid: Pid) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status.lines().any(|line| line.starts_with("State:\tZ"))
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// Stops a daemon that answers one request and never exits, as it is this process.
+    /// Stops a mock daemon that answers one request and never exits, because it is this process.
     fn stop(wait: u64, no_wait: bool) -> anyhow::Result<()> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("socket");

@@ -1,4 +1,4 @@
-//! `systole cluster watch`: what happens in the cluster, as it happens.
+//! `systole cluster watch`: streams cluster events.
 
 use cli_operator::time;
 use crm_api::{CibChanges, EventKind, Request, Response};

@@ -1,4 +1,4 @@
-//! The actions that only one of two plans has.
+//! Finds actions that appear in only one of two plans.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,29 +8,28 @@ use crm_scheduler::Plan;
 use crm_scheduler::explain::{ActionReason, reasons, verdict};
 use serde::Serialize;
 
-/// Whose plan it is.
+/// The scheduler that produced a plan.
 #[derive(Clone, Copy, Serialize)]
 pub(super) enum Planner {
     Pacemaker,
     Systole,
 }
 
-/// An action that only one of the plans has.
+/// An action that appears in only one plan.
 #[derive(Serialize)]
 pub(super) struct Difference {
     only: Planner,
-    /// Its key in the transition graph, such as `vip_start_0`.
+    /// Key in the transition graph, such as `vip_start_0`.
     action: String,
     node: Option<String>,
-    /// Why Systole does it, or what it does instead.
+    /// Systole's reason for the action, or what it does instead.
     why: String,
 }
 
-/// The actions of a graph, by what they do and where.
+/// The actions of a graph, indexed by key and node.
 type Actions<'a> = BTreeMap<(String, Option<&'a str>), Node<'a>>;
 
-/// The actions that only one of the plans has, without those that nobody carries out. `graph` is
-/// Pacemaker's plan.
+/// Actions that appear in only one plan, excluding pseudo-actions. `graph` is Pacemaker's plan.
 pub(super) fn differences(plan: &Plan, graph: &Doc) -> Vec<Difference> {
     let own = plan.transition.to_doc();
     let (ours, theirs) = (actions(&own), actions(graph));
@@ -64,13 +63,13 @@ fn actions(graph: &Doc) -> Actions<'_> {
 fn name(action: Node<'_>) -> String {
     let key = action.attr("operation_key").unwrap_or_default();
     match action.attr("operation") {
-        // The key is that of the monitor.
+        // A cancellation has the same key as its monitor.
         Some("cancel") => format!("cancel {key}"),
         _ => key.to_owned(),
     }
 }
 
-/// Why Systole does this, or what it does instead.
+/// Systole's reason for the action, or what it does instead.
 fn why(plan: &Plan, reasons: &[ActionReason], action: Node<'_>) -> String {
     let key = action.attr("internal_operation_key").or(action.attr("operation_key"));
     let node = action.attr("on_node");

@@ -1,4 +1,4 @@
-//! The inputs that Pacemaker has saved.
+//! Scheduler inputs saved by Pacemaker.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use cli_operator::epoch_ms;
 
-/// After this time, Pacemaker has written a file to its end.
+/// A file older than this is assumed to be completely written.
 const WRITING: Duration = Duration::from_secs(1);
 
-/// A saved input. The order is that in which they were saved.
+/// A saved input, ordered by save time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Input {
     saved: SystemTime,
@@ -18,14 +18,14 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// When it was saved, wall-clock milliseconds since the epoch.
+    /// Save time in milliseconds since the epoch.
     pub(super) fn saved_ms(&self) -> u64 {
         epoch_ms(self.saved)
     }
 }
 
-/// The inputs in a folder that were saved after `last`, if there is one. What may still be written is left for
-/// the next time.
+/// Inputs in a directory saved after `last`, if given. Files that may still be incomplete are left for the
+/// next call.
 pub(super) fn after(
     folder: &Path,
     last: Option<&Input>,
@@ -50,7 +50,7 @@ pub(super) fn after(
     Ok(found)
 }
 
-/// Whether it is called like `pe-input-12.bz2`, `pe-warn-3.bz2` or `pe-error-0.bz2`.
+/// Whether the file name is like `pe-input-12.bz2`, `pe-warn-3.bz2` or `pe-error-0.bz2`.
 fn is_input(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with("pe-") && name.ends_with(".bz2")
@@ -72,7 +72,7 @@ mod tests {
         save("pe-warn-0.bz2", 3000);
         save("pe-input-10.bz2", 2000);
         save("pe-input.last", 2000);
-        // This one may still be written.
+        // This file may still be incomplete.
         save("pe-error-0.bz2", 500);
         let names = |last: Option<&Input>| {
             let found = after(folder.path(), last, now).unwrap();

@@ -1,4 +1,4 @@
-//! What Pacemaker does about an input: its own program `crm_simulate` tells.
+//! Obtains Pacemaker's plan for an input by running its `crm_simulate`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -11,7 +11,7 @@ use cib_xml::Doc;
 const NAME: &str = "crm_simulate";
 /// The time limit for one plan, in seconds.
 const LIMIT: &str = "120";
-/// The exit status of `timeout` when it is over.
+/// Exit status of `timeout` on expiry.
 const TOO_LONG: i32 = 124;
 
 /// Pacemaker's `crm_simulate`.
@@ -30,9 +30,9 @@ fn is_pacemakers(file: &Path) -> bool {
     file.canonicalize().is_ok_and(|file| file.file_name().is_some_and(|name| name == NAME))
 }
 
-/// The transition graph that Pacemaker makes for an input.
+/// Pacemaker's transition graph for an input.
 pub(super) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
-    // Only this user may read it: an input holds passwords.
+    // Owner-only: an input contains passwords.
     let private = Permissions::from_mode(0o700);
     let folder = tempfile::Builder::new().prefix("systole-").permissions(private).tempdir()?;
     let [from, to] = ["input.xml", "graph.xml"].map(|name| folder.path().join(name));
@@ -40,7 +40,7 @@ pub(super) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     let mut command = Command::new("timeout");
     command.arg(LIMIT).arg(program).args(["--quiet", "--run", "--xml-file"]).arg(&from);
     command.arg("--save-graph").arg(&to).stdin(Stdio::null()).stdout(Stdio::null());
-    // It works on a copy, which it would put beside the running cluster's CIB.
+    // crm_simulate creates a shadow copy, by default next to the live CIB.
     command.env("CIB_shadow_dir", folder.path()).env_remove("CIB_shadow");
     let done = command.output().context("cannot run 'timeout'")?;
     ensure!(done.status.code() != Some(TOO_LONG), "{NAME} takes longer than {LIMIT} s");

@@ -10,7 +10,7 @@ use nix::unistd::User;
 
 use super::{CLIENT, Demo, NODES, PATIENCE, VIP, say};
 
-/// The home directory of the user `postgres`, of which each host needs its own.
+/// Home directory of the `postgres` user; each host needs its own copy.
 pub(super) fn home(is_root: bool) -> anyhow::Result<std::path::PathBuf> {
     ensure!(is_root, "--database needs root, because the servers run as the user postgres");
     let user = User::from_name("postgres")?;
@@ -53,7 +53,7 @@ impl Demo {
         let home = home(self.is_root)?.to_string_lossy().into_owned();
         for node in NODES {
             self.run_on(node, &["chown", "postgres:", &home])?;
-            // An earlier run in the same work directory has left its database.
+            // Remove the database from an earlier run in the same work directory.
             let earlier = self.hosts.disk(node, std::path::Path::new(&home))?.join("systole");
             earlier.exists().then(|| std::fs::remove_dir_all(earlier)).transpose()?;
         }

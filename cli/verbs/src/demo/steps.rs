@@ -1,10 +1,10 @@
-//! The moments of a failover, told as they come.
+//! Reports the steps of a failover as they occur.
 
 use crm_api::EventKind;
 
 use super::Seen;
 
-/// Which moments have been seen, and which are still to come.
+/// Tracks which steps have occurred.
 pub(super) struct Steps {
     cut_ms: u64,
     lost: String,
@@ -20,7 +20,7 @@ enum Step {
     Answers,
 }
 
-/// All that a failover has; it is over when each was seen.
+/// Number of steps in a complete failover.
 const STEPS: usize = 5;
 
 impl Steps {
@@ -29,7 +29,7 @@ impl Steps {
         Steps { cut_ms, lost: lost.to_owned(), seen: Vec::new() }
     }
 
-    /// The line for a moment that is seen for the first time.
+    /// Returns the output line for a step on its first occurrence.
     pub(super) fn note(&mut self, seen: &Seen) -> Option<String> {
         let (at_ms, step, text) = self.step(seen)?;
         if self.seen.contains(&step) {
@@ -70,7 +70,7 @@ impl Steps {
     }
 }
 
-/// A moment, and what happened then.
+/// Formats a time and an event.
 pub(super) fn line(ms: u64, what: &str) -> String {
     format!("  {:>6.3} s  {what}", ms as f64 / 1000.0)
 }

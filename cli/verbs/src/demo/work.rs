@@ -1,4 +1,4 @@
-//! The demo's folder: what the hosts are started with, and what they write.
+//! The demo's work directory: host configuration and output.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Read, Write};
@@ -11,19 +11,19 @@ use nix::fcntl::{Flock, FlockArg};
 
 use super::NODES;
 
-/// How the folders' names begin; a process number follows.
+/// Directory name prefix; the process id follows.
 const PREFIX: &str = "systole-demo-";
 
-/// The folder of one run.
+/// Work directory of one run.
 pub(super) struct Work {
     pub(super) path: PathBuf,
-    /// Locked while the run lasts, and removed at its end. None if the user has named the folder.
+    /// Locks the directory during the run; it is removed afterwards. None for a user-specified directory.
     lock: Option<Flock<File>>,
 }
 
 impl Work {
-    /// The folder that the user has named, which is kept; or else one of our own, after the
-    /// folders of runs that have crashed were removed.
+    /// Uses the user-specified directory, which is kept. Otherwise removes the directories of crashed runs
+    /// and creates a temporary one.
     pub(super) fn new(named: Option<&Path>) -> anyhow::Result<Work> {
         if let Some(path) = named {
             fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
@@ -43,7 +43,7 @@ impl Work {
 impl Drop for Work {
     fn drop(&mut self) {
         if self.lock.is_some() {
-            // The hosts are gone by now; what they wrote is of no further use.
+            // The hosts have exited, so their files are no longer needed.
             let _ = fs::remove_dir_all(&self.path);
         }
     }
@@ -54,13 +54,12 @@ fn lock(folder: &Path) -> Option<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusiveNonblock).ok()
 }
 
-/// Removes what runs have left behind that were not given the time to do it. Their hosts ended
-/// with them.
+/// Removes directories left by killed runs. Their hosts exited with them.
 fn sweep(parent: &Path) {
     let user = nix::unistd::geteuid().as_raw();
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_demo = entry.file_name().to_string_lossy().starts_with(PREFIX);
-        // Of the entry itself, not of what a link leads to.
+        // Does not follow symbolic links.
         let is_ours = entry.metadata().is_ok_and(|data| data.is_dir() && data.uid() == user);
         if is_demo && is_ours && lock(&entry.path()).is_some() {
             let _ = fs::remove_dir_all(entry.path());
@@ -68,7 +67,7 @@ fn sweep(parent: &Path) {
     }
 }
 
-/// Removes what an earlier run in a folder that the user has named left there.
+/// Removes the files of an earlier run from a user-specified directory.
 pub(super) fn clear(work: &Path) -> anyhow::Result<()> {
     for name in NODES {
         match fs::remove_dir_all(work.join(name).join("state")) {
@@ -107,13 +106,13 @@ pub(super) fn node(name: &str, work: &Path, exe: &Path) -> HostConfig {
         }
     }
     host.env.push(("HA_SBIN_DIR".into(), bin.into_os_string()));
-    // The machine's own logs have nothing to do with this.
+    // Keep the demo out of the machine's logs.
     host.env.push(("PCMK_logfile".into(), "none".into()));
     host.env.push(("PCMK_logfacility".into(), "none".into()));
     host
 }
 
-/// `corosync.conf` and the key, the same for all hosts.
+/// Writes `corosync.conf` and the key, shared by all hosts.
 pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
     let mut nodes = String::new();
     for (n, name) in (1..).zip(NODES) {
@@ -139,7 +138,7 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
     Ok(file.write_all(&secret)?)
 }
 
-/// The compatible tools under their own names, for agents.
+/// Links the compatible tools under their usual names, for agents.
 pub(super) fn link_tools(work: &Path, exe: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(work.join("bin")).context("cannot make the folder for the tools")?;
     for name in cli_tools::TOOLS {

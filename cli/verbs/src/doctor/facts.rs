@@ -1,4 +1,4 @@
-//! Looks at the machine.
+//! Collects data about the machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
@@ -24,21 +24,21 @@ use crate::session::Session;
 
 /// This node's CIB.
 const CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
-/// Programs that must not run beside the daemon.
+/// Programs that must not run alongside the daemon.
 const OTHERS: [&str; 4] = ["corosync", "corosync-qdevice", "pacemakerd", "sbd"];
-/// Folders that the daemon writes to.
+/// Directories that the daemon writes to.
 const FOLDERS: [&str; 2] = ["/var/lib", "/var/log"];
-/// It is there if the unit leaves membership to Corosync.
+/// Exists if the unit uses Corosync for membership.
 const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
-/// Where the kernel describes its devices.
+/// The sysfs mount point.
 const SYS: &str = "/sys";
-/// How long a fence device may take to answer.
+/// Timeout for a fence device test.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts {
     let session = Session::connect(false);
     let has_daemon = session.is_ok();
-    // Who asks may not be allowed to know, or it may be of another release.
+    // May fail for lack of permission, or because the daemon has a different version.
     let info = session.and_then(|mut session| session.info());
     let (environment, unreadable) = match Environment::from_files(text_files::read_optional) {
         Ok(environment) => (environment, None),
@@ -62,7 +62,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
     let mut name = None;
     match read(conf) {
         Ok(config) => name = configured(&config, probes, &mut facts),
-        // One on each line.
+        // One reason per line.
         Err(reasons) => facts.refused.extend(reasons.lines().map(str::to_owned)),
     }
     match cib.or(Some(Path::new(CIB)).filter(|own| own.exists())).map(read_cib) {
@@ -80,7 +80,7 @@ fn read(conf: &Path) -> Result<Config, String> {
     membership_conf::parse_named(&shown, &text).map_err(|errors| errors.to_string())
 }
 
-/// Looks at what the configuration says about this host. Returns the node's name.
+/// Checks this host's entry in the configuration. Returns the node name.
 fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<String> {
     if config.totem.encrypted {
         let key = config.totem.keyfile.as_deref().unwrap_or("/etc/corosync/authkey");
@@ -105,7 +105,7 @@ fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<Str
     }
 }
 
-/// The node's links. The ports are tried only if no cluster manager is running, which uses them.
+/// The node's links. Ports are tested only if no cluster manager is running, since it would hold them.
 fn links(config: &Config, node: &Node, is_free: bool) -> Vec<Link> {
     let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let ours: BTreeSet<IpAddr> = interfaces
@@ -131,7 +131,7 @@ fn links(config: &Config, node: &Node, is_free: bool) -> Vec<Link> {
     node.addresses.iter().map(link).collect()
 }
 
-/// Tries the agents and the fence devices that the cluster uses on the node `name`.
+/// Tests the agents and fence devices that the cluster uses on node `name`.
 fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     let schema = cib.root().attr("validate-with").map(str::to_owned);
     facts.newer_schema = schema.filter(|name| cib_schema::Schema::named(name).is_none());
@@ -159,7 +159,7 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
         };
         used.entry(agent).or_insert(resource);
     }
-    // All at once, as each may take long.
+    // Run in parallel, as each check may be slow.
     std::thread::scope(|scope| {
         let look = |(agent, resource)| scope.spawn(move || unable(&agent, resource));
         let looks: Vec<_> = used.into_iter().map(look).collect();
@@ -172,7 +172,7 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     });
 }
 
-/// The resource, and why it cannot run here, as far as its agent can say.
+/// Returns the resource and the reason if its agent reports that it cannot run here.
 fn unable(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
     let pairs = resource.params.0.iter().flat_map(|block| &block.pairs);
     let params: Vec<_> = pairs.map(|p| (p.name.to_string(), p.value.to_string())).collect();
@@ -183,12 +183,12 @@ fn unable(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
     Some((resource.id.to_string(), reason))
 }
 
-/// The device, and why it does not answer.
+/// Returns the device and the reason if it does not respond.
 fn silent(device: &Device) -> Option<(String, String)> {
     Some((device.id.clone(), cli_tools::answers(device, PATIENCE).err()?))
 }
 
-/// Whether a command says yes, by its exit status. A service that it asks may not answer.
+/// Whether a command succeeds. The service that it queries may hang.
 fn says(program: &str, words: &[&str]) -> bool {
     let mut command = Command::new("timeout");
     command.args(["10", program]).args(words).stdin(Stdio::null());
@@ -196,7 +196,7 @@ fn says(program: &str, words: &[&str]) -> bool {
     status.is_ok_and(|status| status.success())
 }
 
-/// Programs of another cluster manager that are running.
+/// Running processes of another cluster manager.
 pub(crate) fn others() -> Vec<String> {
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let program = |process: std::fs::DirEntry| {
@@ -208,15 +208,15 @@ pub(crate) fn others() -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// Asks firewalld, if it is running.
+/// Queries firewalld, if it is running.
 fn let_in() -> Option<bool> {
-    // The second one comes with firewalld, and has the same ports.
+    // The second service ships with firewalld and has the same ports.
     let services = ["--query-service=systole", "--query-service=high-availability"];
     let is_running = says("firewall-cmd", &["--state"]);
     is_running.then(|| services.iter().any(|service| says("firewall-cmd", &[service])))
 }
 
-/// The watchdog that SBD's settings name.
+/// The watchdog configured for SBD.
 fn watchdog(environment: &Environment) -> Option<Watchdog> {
     if !says("systemctl", &["is-enabled", "sbd.service"]) {
         return None;
@@ -227,7 +227,7 @@ fn watchdog(environment: &Environment) -> Option<Watchdog> {
 
 fn look_at(device: &str) -> Option<Watchdog> {
     let name = Path::new(device).file_name()?.to_str()?;
-    // The first one has two names.
+    // The first watchdog has two device names.
     let number = if name == "watchdog" { "watchdog0" } else { name };
     let no_way_out = std::fs::read_to_string(format!("/sys/class/watchdog/{number}/nowayout"));
     (device != "/dev/null").then(|| Watchdog {

@@ -1,11 +1,11 @@
-//! Disks that several paths lead to, and what `multipath.conf` says about them.
+//! Multipath disks and their `multipath.conf` settings.
 
 use std::collections::BTreeMap;
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-/// The paths to each of these disks that nothing combines; 0 for a multipath device. `sys` is `/sys`. Disks
-/// without SCSI are left out: the kernel itself combines the paths to NVMe disks.
+/// Counts each disk's uncombined paths; 0 for a multipath device. `sys` is `/sys`. Non-SCSI disks are
+/// omitted: the kernel combines NVMe paths natively.
 pub(super) fn separate_paths(
     sys: &Path,
     disks: impl IntoIterator<Item = PathBuf>,
@@ -13,7 +13,7 @@ pub(super) fn separate_paths(
     let all = sys.join("class/block");
     let count = |disk: PathBuf| {
         let found = all.join(disk.canonicalize().ok()?.file_name()?).canonicalize().ok()?;
-        // Partitions of a multipath device have the word as well.
+        // Also matches partitions of a multipath device.
         if read_to_string(found.join("dm/uuid")).is_ok_and(|uuid| uuid.contains("mpath-")) {
             return Some((disk, 0));
         }
@@ -26,12 +26,12 @@ pub(super) fn separate_paths(
     disks.into_iter().filter_map(count).collect()
 }
 
-/// What a SCSI disk calls itself, which is the same on all paths.
+/// A SCSI disk's identifier, which is the same on all paths.
 fn identifier(disk: &Path) -> Option<String> {
     read_to_string(disk.join("device/wwid")).ok().filter(|id| !id.trim().is_empty())
 }
 
-/// Whether `multipath.conf` in the folder `etc` has a key for reservations.
+/// Whether `multipath.conf` in the directory `etc` has a reservation key.
 pub(super) fn has_key(etc: &Path) -> bool {
     let more = read_dir(etc.join("multipath/conf.d")).into_iter().flatten().flatten();
     let files = more.map(|entry| entry.path()).chain([etc.join("multipath.conf")]);

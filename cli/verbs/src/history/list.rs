@@ -12,27 +12,27 @@ use crm_history::{Change, Entry, Outcome, Transition};
 use crate::history::record::Record;
 use crate::print_list;
 
-/// How many entries are listed if nobody says otherwise.
+/// Default number of entries.
 const LIMIT: usize = 50;
 
 #[derive(clap::Args, Default)]
 pub(super) struct Args {
-    /// Only what happened since a time, or in the last 90s, 10m, 2h, 3d
+    /// Only entries since this time, or from the last 90s, 10m, 2h, 3d
     #[arg(long)]
     since: Option<String>,
-    /// How many, the newest (default: 50)
+    /// Number of most recent entries to show (default: 50)
     #[arg(long)]
     limit: Option<usize>,
-    /// Only changes of the configuration
+    /// Only configuration changes
     #[arg(long, conflicts_with = "transitions")]
     changes: bool,
     /// Only transitions
     #[arg(long)]
     transitions: bool,
-    /// Only changes from this node, transitions that did something there, and its absences
+    /// Only changes made from this node, transitions with actions on it, and its outages
     #[arg(long)]
     node: Option<String>,
-    /// Only changes that name this resource, and transitions that did something with it
+    /// Only changes that mention this resource, and transitions with actions on it
     #[arg(long)]
     resource: Option<String>,
 }
@@ -45,7 +45,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<()
     record.newest_first(|entry| {
         // Transitions are written when they end, so an older one may come after a newer change.
         let over = matches!(&entry, Entry::Change(change) if change.at_ms < since);
-        // The last entry about an absence has the whole story.
+        // The last entry for an outage has its complete timeline.
         let told = match &entry {
             Entry::Absence(a) => !absences.insert((a.node.clone(), a.since_ms)),
             _ => false,
@@ -85,7 +85,7 @@ impl Args {
         }
     }
 
-    /// Whether a change has the resource's id as a value somewhere, or in the path to what it changes.
+    /// Whether a change contains the resource id as a value or in a modified path.
     fn named(&self, change: &Change) -> bool {
         let Some(id) = self.resource.as_deref() else { return true };
         let Some(patch) = change.patch.as_deref().and_then(|xml| Doc::parse(xml).ok()) else {
@@ -100,7 +100,7 @@ impl Args {
     }
 }
 
-/// A time, or how long ago, as milliseconds since the epoch.
+/// Parses an absolute or relative time into milliseconds since the epoch.
 fn since_ms(text: &str) -> anyhow::Result<u64> {
     let unit = match text.chars().last() {
         Some('s') => Some(1),
@@ -155,7 +155,7 @@ pub(super) fn duration(transition: &Transition) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
 
-/// Who made a change, by what, and where.
+/// The user, client and node that made a change.
 pub(super) fn who(change: &Change) -> String {
     if change.user.is_empty() {
         return format!("synchronized from {}", change.node);

@@ -11,11 +11,10 @@ use crate::cib::read_cib;
 use crate::history::record::Record;
 use crate::session::Session;
 
-/// Attempts, and the pause between them, to find a change in the record that was only just made.
+/// Attempts and retry interval for finding a very recent change in the log.
 const TRIES: (u32, Duration) = (20, Duration::from_millis(100));
 
-/// The CIB, without status, with the configuration that the entry `id` led to (a change) or had
-/// (a transition); `now` is that of the running cluster.
+/// The CIB without status, as produced by change `id` or as used by transition `id`; `now` is the live CIB.
 pub(super) fn configuration(record: &Record, id: &str) -> anyhow::Result<Doc> {
     let mut doc = match id {
         "now" => Session::connect(false)?.cib()?,
@@ -31,7 +30,7 @@ pub(super) fn configuration(record: &Record, id: &str) -> anyhow::Result<Doc> {
     let own: Vec<String> = root.attrs().map(|(name, _)| name.to_owned()).collect();
     let status = root.child("status").map(|status| status.id());
     status.into_iter().for_each(|status| doc.detach(status));
-    // This does not include who changed it last.
+    // Drop metadata such as the last author.
     let root = doc.root_id();
     for name in own.iter().filter(|name| *name != "validate-with") {
         doc.remove_attr(root, name);
@@ -39,33 +38,33 @@ pub(super) fn configuration(record: &Record, id: &str) -> anyhow::Result<Doc> {
     Ok(doc)
 }
 
-/// The file with the input of a transition's plan, if this node has it.
+/// Path of a transition's scheduler input, if this node has it.
 pub(super) fn input(record: &Record, transition: &Transition) -> anyhow::Result<PathBuf> {
     let id = &transition.id;
     let path = transition.input.as_ref();
     let path = path.with_context(|| format!("the input of transition {id} was not saved"))?;
     let name = path.rsplit('/').next().unwrap_or_default();
     let (dc, here) = (&transition.dc, local_name());
-    // Every node that was the DC once counts its files from 0.
+    // Each DC numbers its files from 0.
     ensure!(
         here.as_ref() == Some(dc),
         "the input of transition {id} is {name} on {dc}, the DC at that time; run 'systole \
          history replay {id}' there"
     );
-    // The folder is where this node has it.
+    // Use the local state directory.
     let path = record.state_dir.join("pengine").join(name);
     ensure!(path.is_file(), "the input of transition {id}, {name}, was overwritten or removed");
     Ok(path)
 }
 
-/// This node's name in the cluster; that of the host while the daemon is down.
+/// The local node name; the host name while the daemon is down.
 fn local_name() -> Option<String> {
     let told = Session::connect(false).and_then(|mut session| session.info());
     let host = || nix::unistd::gethostname().ok()?.into_string().ok();
     told.ok().map(|info| info.name).or_else(host)
 }
 
-/// The running cluster's CIB with the changes since `id` taken back.
+/// The live CIB with all changes since `id` reverted.
 fn back_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
     let mut doc = Session::connect(false)?.cib()?;
     let part = |name| doc.root().attr(name).unwrap_or("0");
@@ -90,7 +89,7 @@ fn back_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
     Ok(doc)
 }
 
-/// The changes from `now` back to, but without, `id`. The record may be a moment behind.
+/// The changes from `now` back to `id`, exclusive. The log may lag slightly.
 fn since(record: &Record, id: &str, now: &str) -> anyhow::Result<Vec<Change>> {
     if id == now {
         return Ok(Vec::new());
@@ -115,7 +114,7 @@ fn since(record: &Record, id: &str, now: &str) -> anyhow::Result<Vec<Change>> {
     bail!("this node's history does not contain the current configuration, {now}")
 }
 
-/// Administrators' and own epoch of a version.
+/// The admin epoch and epoch of a version.
 fn version_id(version: &str) -> String {
     version.rsplit_once('.').map_or(version, |(id, _)| id).to_owned()
 }

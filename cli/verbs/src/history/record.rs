@@ -1,4 +1,4 @@
-//! The record as it is on disk.
+//! Reads the history log from disk.
 
 use std::fs;
 use std::io;
@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use crm_history::Entry;
 
-/// Full files that the daemon keeps beside the one that it writes to.
+/// Number of rotated files that the daemon keeps.
 const FULL_FILES: u32 = 8;
 
 pub(super) struct Record {
-    /// The daemon's folder.
     pub(super) state_dir: PathBuf,
     dir: PathBuf,
 }
@@ -41,7 +40,7 @@ impl Record {
                 }
             };
             found = true;
-            // A line that a crash has cut off, or that a later version has written, is left out.
+            // Skip lines truncated by a crash or written by a later version.
             let lines = bytes.split(|b| *b == b'\n').rev();
             for entry in lines.filter_map(|line| serde_json::from_slice(line).ok()) {
                 if !wanted(entry) {

@@ -1,4 +1,4 @@
-//! `systole history replay`: computes the plan of a past transition again.
+//! `systole history replay`: recomputes the plan of a past transition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,21 +90,21 @@ impl Shown {
     }
 }
 
-/// When the plan was made, as its input says.
+/// The planning time recorded in the input.
 fn time_of(doc: &Doc, transition: &Transition) -> Time {
     let noted = doc.root().attr("execution-date").and_then(|text| text.parse().ok());
     let begun = i64::try_from(transition.at_ms / 1000).unwrap_or(i64::MAX);
     Date::local(noted.unwrap_or(begun)).time()
 }
 
-/// The actions of a plan that somebody carries out.
+/// Keys of a plan's actions, excluding pseudo-actions.
 fn keys(plan: &Plan) -> BTreeSet<String> {
     let actions = plan.transition.synapses.iter().map(|s| &s.action);
     let real = actions.filter(|a| a.kind != ActionKind::Pseudo);
     real.map(|a| format!("{} on {}", a.key, a.on_node.as_deref().unwrap_or("-"))).collect()
 }
 
-/// How a plan differs from what is known of the transition.
+/// Differences between a plan and the recorded transition.
 fn differences(transition: &Transition, plan: &Plan) -> Vec<String> {
     let actions = plan.transition.synapses.iter().map(|s| &s.action);
     let real: Vec<_> = actions.filter(|a| a.kind != ActionKind::Pseudo).collect();

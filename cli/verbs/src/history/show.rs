@@ -24,7 +24,7 @@ pub(super) fn run(entry: &Entry, json: bool) {
     }
 }
 
-/// What a change did; `None` if it was too large to be recorded.
+/// Describes a change; `None` if it was too large to be recorded.
 fn lines(change: &Change) -> Option<Vec<String>> {
     let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
     let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));

@@ -1,4 +1,4 @@
-//! What pcs and crmsh take from the installed agents: the provider of a bare name, and default operations.
+//! Data that pcs and crmsh derive from installed agents: the provider of a bare name, and default operations.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ const OF_PACEMAKER: [&str; 9] = [
 /// Actions, each with its `NAME=VALUE` pairs.
 pub(super) type Operations = Vec<(String, Vec<String>)>;
 
-/// The agents of this machine. The default knows none.
+/// Locally installed agents; empty by default.
 #[derive(Default)]
 pub(super) struct Agents {
-    /// The OCF agents; those of the preferred providers come first.
+    /// OCF agents, preferred providers first.
     ocf: Vec<Agent>,
     asks: bool,
     advised: BTreeMap<String, Option<Operations>>,
@@ -44,7 +44,7 @@ impl Agents {
         Agents { ocf: providers.iter().flat_map(of).collect(), asks: true, ..Agents::default() }
     }
 
-    /// The agent that a word stands for.
+    /// Resolves an agent name.
     pub(super) fn resolve(&self, word: &str) -> anyhow::Result<Agent> {
         // Older versions of 'crm status' print two colons, and guides copy that.
         let word = word.replacen("ocf::", "ocf:", 1);
@@ -56,7 +56,7 @@ impl Agents {
             return named(&word);
         }
         let exact = self.ocf.iter().find(|agent| agent.name == name);
-        // A built-in agent never stands in for one of resource-agents whose name differs in case.
+        // Never substitute a built-in agent for one from resource-agents whose name differs only in case.
         let mut others =
             self.ocf.iter().filter(|agent| agent.provider.as_deref() != Some("systole"));
         let known = exact.or_else(|| others.find(|agent| agent.name.eq_ignore_ascii_case(name)));
@@ -67,7 +67,7 @@ impl Agents {
         })
     }
 
-    /// The operations that an agent's metadata advises; `None` if there is no metadata on this machine.
+    /// The operations recommended by an agent's metadata; `None` if no metadata is available locally.
     pub(super) fn advised(&mut self, agent: &Agent) -> Option<&Operations> {
         let asks = self.asks;
         let ask =

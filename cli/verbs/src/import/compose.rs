@@ -1,8 +1,8 @@
 //! Reads a Compose file: each service becomes a bundle.
 //!
-//! Compose runs all services on one host, in a network in which they know each other by name. So they are kept
-//! on one node here, in a network with the project's name. They are created stopped, as the nodes have to be
-//! prepared first: volumes of the local host would be empty elsewhere.
+//! Compose runs all services on one host, in a network where they resolve each other by name. The bundles are
+//! therefore colocated, in a network named after the project. They are created stopped, because the nodes
+//! must be prepared first: local volumes would be empty on other nodes.
 //!
 //! Source: the Compose Specification.
 
@@ -26,22 +26,22 @@ use super::yaml::{self, Part};
 use service::Service;
 use variables::{Values, Variables};
 
-/// The folder for the environment and the commands of containers, which others must not read.
+/// Private directory for container environment and command files.
 const ENVIRONMENT: &str = "/etc/systole/compose";
-/// The most characters in the name of a project or service. They are repeated in many ids.
+/// Maximum length of a project or service name, which is repeated in many ids.
 const NAME_MAX: usize = 128;
-/// What to do about a file with parts that are elsewhere.
+/// Advice for a file that references other Compose files.
 const ONE_FILE: &str = "write all into one file with 'docker compose config', and import that";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Of a Compose file: what runs the containers
+    /// For a Compose file: the container engine
     #[arg(long, value_enum, default_value_t = Engine::Podman)]
     engine: Engine,
-    /// Of a Compose file: the folder for named volumes, on storage that moves with the services
+    /// For a Compose file: the directory for named volumes, on storage that moves with the services
     #[arg(long, value_name = "FOLDER", default_value = "/srv")]
     volumes: PathBuf,
-    /// Of a Compose file: the beginning of all names (default: as Compose decides)
+    /// For a Compose file: the prefix of all names (default: as chosen by Compose)
     #[arg(long, value_name = "NAME")]
     project: Option<String>,
 }
@@ -52,19 +52,19 @@ enum Engine {
     Docker,
 }
 
-/// What all services have in common.
+/// Settings shared by all services.
 struct Project {
     name: String,
-    /// Where the file is: paths in it begin there.
+    /// Directory of the Compose file; the base for relative paths.
     folder: PathBuf,
-    /// Where named volumes go.
+    /// Directory for named volumes.
     volumes: PathBuf,
     variables: Variables,
     /// The files of `secrets.NAME` and `configs.NAME`.
     files: BTreeMap<String, String>,
 }
 
-/// An error that ends the import. Other errors in a service only leave that service out.
+/// An error that aborts the import. Other errors only skip the affected service.
 #[derive(Debug)]
 struct Fatal(anyhow::Error);
 
@@ -76,7 +76,7 @@ impl std::fmt::Display for Fatal {
 
 impl std::error::Error for Fatal {}
 
-/// A name that resources, networks and folders can have.
+/// Sanitizes a name for use in resource, network and directory names.
 fn plain(name: &str) -> String {
     let name = name.to_lowercase();
     let kept = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
@@ -99,7 +99,7 @@ pub(super) fn read(
         found.notes.push(format!("the other files in COMPOSE_FILE are not read; {ONE_FILE}"));
     }
     read_with(found, text, folder, variables, options)?;
-    // Compose reads one beside a file with the usual name.
+    // Compose loads an override file next to a file with a default name.
     let is_usual = |stem: &OsStr| stem == "compose" || stem == "docker-compose";
     let is_usual = file.file_stem().is_some_and(is_usual);
     let others = ["override.yaml", "override.yml"].map(|end| file.with_extension(end));
@@ -109,7 +109,7 @@ pub(super) fn read(
     Ok(())
 }
 
-/// The variables of the environment, and those in the file `.env` that it does not have.
+/// Environment variables, with `.env` as fallback.
 fn variables_of(folder: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variables> {
     let outer = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
@@ -186,7 +186,7 @@ fn read_with(
     found.whole(services.line, |found| constrain(found, &project, &kept))?;
     prepare(found, &project, &kept, options);
     found.notes.extend(left_out(&root));
-    // Several services can have the same part of the file.
+    // Several services can share a YAML node, which duplicates warnings.
     let mut known = BTreeSet::new();
     found.notes.retain(|note| known.insert(note.clone()));
     Ok(())
@@ -242,14 +242,14 @@ fn kept(
     Ok(kept)
 }
 
-/// Whether a service runs with these profiles.
+/// Whether these profiles enable a service.
 fn is_asked_for(service: &Part, profiles: &BTreeSet<&str>) -> bool {
     let own: Vec<&str> =
         service.get("profiles").into_iter().flat_map(Part::items).filter_map(Part::text).collect();
     own.is_empty() || profiles.contains("*") || own.iter().any(|name| profiles.contains(name))
 }
 
-/// Warnings about everything that has not been used.
+/// Warnings about unused settings.
 fn left_out(root: &Part) -> Vec<String> {
     root.get("version").inspect(|version| version.accept());
     let mut notes = Vec::new();
@@ -265,7 +265,7 @@ fn left_out(root: &Part) -> Vec<String> {
             ));
         }
     }
-    // For each setting, the services that have it.
+    // Maps each setting to the services that have it.
     let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (line, keys) in root.unused() {
         let keys: Vec<String> =
@@ -300,7 +300,7 @@ fn left_out(root: &Part) -> Vec<String> {
     settings.chain(notes).collect()
 }
 
-/// The name of an image with its registry: without one, Compose means Docker Hub, and Podman none.
+/// Qualifies an image name with its registry: Compose defaults to Docker Hub, Podman has no default.
 fn with_registry(image: &str) -> String {
     match image.split_once('/') {
         None => format!("docker.io/library/{image}"),
@@ -309,7 +309,7 @@ fn with_registry(image: &str) -> String {
     }
 }
 
-/// The services that others wait for until they have ended.
+/// Services whose completion other services wait for.
 fn jobs(services: &Part) -> BTreeSet<&str> {
     let all = services.entries().iter().filter_map(|(_, part)| part.get("depends_on"));
     let ended = all.flat_map(Part::entries).filter(|(_, part)| {
@@ -368,7 +368,7 @@ fn add(
         ("run-command", &service.command),
     ];
     found.element(bundle, engine, &container);
-    // Compose has nothing like the addresses of replicas, so those that the cluster has are kept.
+    // Compose cannot express replica addresses, so keep the existing ones.
     let addresses =
         old.and_then(|old| found.doc.node(old).child("network")).into_iter().flat_map(Node::attrs);
     let addresses: Vec<String> = addresses.map(|(name, value)| format!("{name}={value}")).collect();
@@ -402,7 +402,7 @@ fn add(
     Ok(())
 }
 
-/// Moves what a Compose file cannot express, such as whether it is stopped, from the cluster's bundle to the new one.
+/// Carries over settings that Compose cannot express, such as the target role, from the existing bundle.
 fn keep_own_settings(found: &mut Found, old: NodeId, new: NodeId) {
     let description = found.doc.node(old).attr("description").unwrap_or_default().to_owned();
     found.set(new, &[("description", &description)]);
@@ -413,7 +413,7 @@ fn keep_own_settings(found: &mut Found, old: NodeId, new: NodeId) {
     }
 }
 
-/// Starts services after those that they depend on, and keeps all of them on one node.
+/// Orders services after their dependencies, and colocates all of them.
 fn constrain(found: &mut Found, project: &Project, services: &[Service]) -> anyhow::Result<()> {
     let names: BTreeSet<&String> = services.iter().map(|service| &service.name).collect();
     let anchor =
@@ -448,7 +448,7 @@ fn constrain(found: &mut Found, project: &Project, services: &[Service]) -> anyh
     Ok(())
 }
 
-/// Adds a constraint, unless an earlier import has: the user may have adjusted that one.
+/// Adds a constraint unless an earlier import created it: the user may have adjusted it since.
 fn relate(
     found: &mut Found,
     kind: &str,
@@ -465,7 +465,7 @@ fn relate(
     Ok(())
 }
 
-/// Says what the nodes need before the services can start.
+/// Lists the steps required on the nodes before the services can start.
 fn prepare(found: &mut Found, project: &Project, services: &[Service], options: &Options) {
     let engine = if options.engine == Engine::Docker { "docker" } else { "podman" };
     let uses_network = services.iter().any(|service| service.network.is_none());

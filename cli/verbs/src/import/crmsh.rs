@@ -1,7 +1,7 @@
-//! Reads what `crm configure show` prints, and scripts with commands of `crm configure`.
+//! Reads `crm configure show` output and scripts of `crm configure` commands.
 //!
-//! A file of definitions is applied as by `crm configure load update`: their order does not matter, and they replace
-//! the cluster's. Commands are applied in their order, and cannot create what exists.
+//! A file of definitions is applied like `crm configure load update`: order does not matter, and definitions
+//! replace existing ones. Commands are applied in order, and cannot create an object that already exists.
 //!
 //! Source: the manual page crm(8), and the behaviour of crmsh 4.4.
 
@@ -19,7 +19,7 @@ use super::found::Found;
 use super::shell::{self, COMMANDS_MAX, Call, Input};
 use super::words::{Hash, Words, one_of, split};
 
-/// The first words of definitions, in the order in which those of a file are applied.
+/// Definition keywords, in the order in which definitions are applied.
 const DEFINITIONS: [&[&str]; 6] = [
     &["node", "property", "rsc_defaults", "op_defaults", "rsc_template"],
     &["primitive"],
@@ -28,7 +28,7 @@ const DEFINITIONS: [&[&str]; 6] = [
     &["tag", "monitor"],
     &["location", "colocation", "collocation", "order", "rsc_ticket", "fencing_topology"],
 ];
-/// Commands that show that the statements around them are commands too.
+/// Commands that identify the input as a command session.
 const SESSION: [&str; 2] = ["configure", "commit"];
 /// Commands that do not change the configuration.
 const NEUTRAL: [&str; 9] = ["commit", "verify", "show", "end", "up", "cd", "quit", "exit", "bye"];
@@ -38,7 +38,7 @@ pub(super) fn is_definition(word: &str) -> bool {
     DEFINITIONS.iter().any(|words| words.contains(&word))
 }
 
-/// Whether a line that begins with this word is for crm, and not for a shell.
+/// Whether a line starting with this word is a crm statement rather than a shell command.
 pub(super) fn is_statement(word: &str) -> bool {
     is_definition(word)
         || SESSION.contains(&word)
@@ -52,7 +52,7 @@ struct Statement {
 
 struct Reader<'a> {
     agents: &'a Agents,
-    /// Definitions that wait for the others of their file.
+    /// Definitions deferred until the whole file is read.
     waiting: Vec<Statement>,
 }
 
@@ -91,7 +91,7 @@ fn is_for_shell(line: &str) -> bool {
         && !(is_pair && line.starts_with([' ', '\t']))
 }
 
-/// The statements in these lines. A backslash at the end of a line joins it to the next, without a space.
+/// Splits lines into statements. A trailing backslash joins a line to the next, without a space.
 fn statements<'a>(
     found: &mut Found,
     mut lines: impl Iterator<Item = (usize, &'a str)>,
@@ -128,7 +128,7 @@ fn statements<'a>(
 }
 
 impl Reader<'_> {
-    /// Applies commands, or keeps definitions for [`Reader::load`]. Returns whether all succeeded.
+    /// Applies commands, or defers definitions to [`Reader::load`]. Returns whether all succeeded.
     fn lines<'a>(
         &mut self,
         found: &mut Found,
@@ -144,7 +144,7 @@ impl Reader<'_> {
         Ok(all.iter().fold(true, |all, statement| self.command(found, statement) & all))
     }
 
-    /// A call of `crm` in a script.
+    /// Handles a `crm` invocation in a script.
     fn call(&mut self, found: &mut Found, call: &Call) -> anyhow::Result<bool> {
         const OPTIONS: [&str; 8] = ["-F", "--force", "-w", "--wait", "-n", "--no", "-d", "--debug"];
         let mut words = Words::new(&call.words[1..]);
@@ -185,7 +185,7 @@ impl Reader<'_> {
         self.apply(found, statement).inspect_err(|why| left_out(found, statement, why)).is_ok()
     }
 
-    /// Applies the definitions that wait.
+    /// Applies the deferred definitions.
     fn load(&mut self, found: &mut Found) {
         found.replaces = true;
         let mut all = std::mem::take(&mut self.waiting);
@@ -193,7 +193,7 @@ impl Reader<'_> {
             let first = statement.words.first().map_or("", String::as_str);
             DEFINITIONS.iter().position(|words| one_of(first, words).is_some())
         });
-        // One may depend on a later one, as when a resource moves from one group to another.
+        // A definition may depend on a later one, as when a resource moves between groups.
         all.retain(|statement| self.apply(found, statement).is_err());
         let mut failed: Vec<_> = all
             .iter()
@@ -254,7 +254,7 @@ fn left_out(found: &mut Found, statement: &Statement, why: &anyhow::Error) {
     found.left_out(statement.line, &statement.words[..statement.words.len().min(2)], why);
 }
 
-/// crm joins its arguments and splits them again. It only quotes those with a space.
+/// crm joins its arguments and splits them again, quoting only arguments that contain a space.
 fn requoted(word: &str) -> String {
     let mark = if word.contains('"') { '\'' } else { '"' };
     match word.contains(' ') && !word.contains(mark) {

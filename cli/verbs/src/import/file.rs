@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-/// The largest file that is read, in bytes.
+/// Maximum file size in bytes.
 const FILE_MAX: u64 = 4 << 20;
 
-/// The text of a file, with LF line ends; `-` is standard input.
+/// Reads a file, normalizing line endings to LF; `-` is standard input.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
     Ok(match path == Path::new("-") {
         true => text_files::read_from("standard input", std::io::stdin(), FILE_MAX)?,

@@ -1,8 +1,8 @@
 //! The configuration that an import builds.
 //!
-//! Statements are applied one by one to a copy of the cluster's CIB, so they can refer to what the cluster has.
-//! Each is applied as a whole or left out with a warning. An element of the cluster is only replaced by one of the
-//! same kind and id, in its place, and the resources in it are kept.
+//! Statements are applied one by one to a copy of the CIB, so they can refer to existing objects. Each is
+//! applied atomically or skipped with a warning. An existing element is replaced only by one of the same kind
+//! and id, in place, and keeps its child resources.
 
 mod options;
 mod resources;
@@ -20,16 +20,16 @@ use crm_api::Info;
 use super::words::{WORDS_MAX, Words, one_of, shown};
 pub(super) use resources::Parts;
 
-/// The most replicas of a bundle, and the most containers in a Compose file.
+/// Maximum replicas per bundle, and maximum containers per Compose file.
 pub(super) const REPLICAS_MAX: u32 = 1000;
-/// How long applying the statements of a file may take. Ordinary files need a fraction of a second.
+/// Time limit for applying a file. Typical files take a fraction of a second.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// Elements whose id is that of another one, or the name of a user or node.
+/// Elements whose id refers to another element, a user or a node.
 const FOREIGN: [&str; 6] = ["acl_target", "acl_user", "node", "obj_ref", "resource_ref", "role"];
-/// The attributes by which a constraint names resources.
+/// Constraint attributes that reference resources.
 pub(super) const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
-/// The cluster's CIB with what a file describes.
+/// The cluster's CIB with the imported statements applied.
 pub(super) struct Found {
     pub(super) doc: Doc,
     configuration: NodeId,
@@ -37,31 +37,31 @@ pub(super) struct Found {
     first_new: usize,
     /// `None` without a cluster.
     info: Option<Info>,
-    /// Whether a definition replaces the cluster's. Commands that create something do not.
+    /// Whether a definition replaces an existing one. False for create commands.
     pub(super) replaces: bool,
     started: Instant,
     /// The line of the current statement.
     line: usize,
-    /// The old and the new version of what the current statement has replaced.
+    /// Old and new version of each element that the current statement replaced.
     replaced: Vec<(NodeId, NodeId)>,
     /// The elements to validate at the end of the current statement.
     changed: Vec<NodeId>,
-    /// For each resource or pattern, the constraints that name it or once did.
+    /// For each resource or pattern, the constraints that reference it or once did.
     constraints: BTreeMap<String, BTreeSet<NodeId>>,
-    /// Options of the cluster, as `NAME=VALUE`; an empty value removes one.
+    /// Cluster options as `NAME=VALUE`; an empty value removes one.
     pub(super) properties: Vec<String>,
-    /// The nodes that the file names.
+    /// Nodes mentioned in the file.
     pub(super) nodes: Vec<String>,
-    /// Warnings: what is left out or changed.
+    /// Warnings about skipped or altered input.
     pub(super) notes: Vec<String>,
-    /// Files that the resources need, to be written on this node for its administrator only.
+    /// Files that the resources need, to be written locally with owner-only access.
     pub(super) files: Vec<(PathBuf, String)>,
-    /// What is to be done afterwards.
+    /// Follow-up steps for the user.
     pub(super) steps: Vec<String>,
 }
 
 impl Found {
-    /// Starts with an empty configuration. References to what the file does not define are not checked.
+    /// Starts with an empty configuration. Undefined references are not checked.
     pub(super) fn without_cluster() -> Found {
         Found::new(cib_store::empty_cib(), None)
     }
@@ -114,7 +114,7 @@ impl Found {
         })
     }
 
-    /// Warns that the statement that begins with these words is left out.
+    /// Warns that the statement starting with these words is skipped.
     pub(super) fn left_out(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
         let begin: Vec<String> = begin.iter().map(|word| shown(word)).collect();
         self.notes.push(format!("line {line}: '{} …' is left out: {why:#}", begin.join(" ")));
@@ -125,7 +125,7 @@ impl Found {
         self.notes.push(format!("line {}: {text}", self.line));
     }
 
-    /// Makes a change that is kept only if all of it succeeds and the result is valid.
+    /// Applies a change atomically: it is rolled back if it fails or the result is invalid.
     pub(super) fn whole(
         &mut self,
         line: usize,
@@ -172,13 +172,13 @@ impl Found {
                     "the new definition of {id} removes what the cluster has for it: {lost}"
                 ));
             }
-            // They were moved here before the other parts were added.
+            // The members were moved here first; put them after the other children.
             members.into_iter().for_each(|member| self.move_to(new, member, None));
         }
         self.changed.iter().try_for_each(|element| self.validate(self.doc.node(*element)))
     }
 
-    /// Validates one element by itself, so that the time does not depend on the size of the CIB.
+    /// Validates one element in isolation, so that the cost does not depend on the CIB size.
     fn validate(&self, element: Node<'_>) -> anyhow::Result<()> {
         let is_section = |node: &Node<'_>| self.is_section(node.id());
         let Some(section) = successors(Some(element), |node| node.parent()).find(is_section) else {
@@ -202,7 +202,7 @@ impl Found {
         Ok(())
     }
 
-    /// Has an element validated at the end of the statement.
+    /// Marks an element for validation at the end of the statement.
     pub(super) fn mark_changed(&mut self, element: NodeId) {
         self.changed.push(element);
     }
@@ -216,7 +216,7 @@ impl Found {
         }
     }
 
-    /// The constraints of earlier statements and of the cluster that name a resource or have this pattern.
+    /// Existing and previously imported constraints on a resource or pattern.
     pub(super) fn constraints_on<'a>(&'a self, name: &'a str) -> impl Iterator<Item = Node<'a>> {
         let all = self.constraints.get(name).into_iter().flatten().map(|id| self.doc.node(*id));
         all.filter(move |node| {
@@ -225,7 +225,7 @@ impl Found {
         })
     }
 
-    /// The element of the configuration with this id.
+    /// Finds a configuration element by id.
     pub(super) fn find(&self, id: &str) -> Option<Node<'_>> {
         let configuration = self.doc.node(self.configuration);
         self.doc.elements_with_id(id).find(|node| {
@@ -249,7 +249,7 @@ impl Found {
         known.unwrap_or_else(|| self.doc.append_element(self.configuration, name))
     }
 
-    /// Adds an element with these attributes; those without a value are left out.
+    /// Adds an element with these attributes, omitting empty ones.
     pub(super) fn element(
         &mut self,
         parent: NodeId,
@@ -261,7 +261,7 @@ impl Found {
         element
     }
 
-    /// Sets attributes; those without a value are left out.
+    /// Sets attributes, omitting empty ones.
     pub(super) fn set(&mut self, element: NodeId, attributes: &[(&str, &str)]) {
         for (name, value) in attributes.iter().filter(|(_, value)| !value.is_empty()) {
             self.doc.set_attr(element, name, &canonical(name, value));
@@ -281,8 +281,8 @@ impl Found {
         Ok(())
     }
 
-    /// Adds an element that has an id. In a section, it takes the place of the cluster's element with that id if
-    /// [`Found::replaces`] is set, and gets the resources in it.
+    /// Adds an element with an id. In a section, if [`Found::replaces`] is set, it replaces the existing
+    /// element with that id and inherits its child resources.
     pub(super) fn define(
         &mut self,
         parent: NodeId,
@@ -346,20 +346,20 @@ impl Found {
 
     fn first_id(&self, stem: &str, is_free: impl Fn(&str) -> bool) -> String {
         let stem = xml_id(stem);
-        // Counting on would be quadratic if thousands of elements have the same stem.
+        // A sequential search would be quadratic if thousands of elements share a stem.
         let numbers = (2..20).chain(self.doc.arena_len()..);
         let mut ids = std::iter::once(stem.clone()).chain(numbers.map(|n| format!("{stem}-{n}")));
-        // There is always another number.
+        // The range is unbounded, so a free id exists.
         ids.find(|id| is_free(id)).unwrap_or_default()
     }
 
-    /// An id that nothing has.
+    /// Returns an unused id.
     pub(super) fn free_id(&self, stem: &str) -> String {
         self.first_id(stem, |id| self.find(id).is_none())
     }
 
-    /// The id that is given for an element of `parent`, or a new one. In a section that may be the id which an
-    /// earlier import gave the same element, so that importing again adds no duplicate.
+    /// Returns the given id for a child of `parent`, or generates one. In a section, this may reuse the id
+    /// from an earlier import of the same element, so that importing again adds no duplicate.
     pub(super) fn id(&self, parent: NodeId, given: &str, stem: &str) -> String {
         let is_earlier = |known: Node<'_>| {
             !self.is_new(known.id()) && known.parent().map(Node::id) == Some(parent)
@@ -371,7 +371,7 @@ impl Found {
         }
     }
 
-    /// Adds an element with a new id, which is derived from that of its parent.
+    /// Adds an element with a new id derived from its parent's.
     pub(super) fn part(&mut self, parent: NodeId, name: &str) -> NodeId {
         let id = self.id(parent, "", name);
         self.element(parent, name, &[("id", &id)])
@@ -416,7 +416,7 @@ impl Found {
         Ok(level)
     }
 
-    /// Completes the CIB. `before` is the cluster's.
+    /// Finalizes the CIB. `before` is the cluster's current CIB.
     pub(super) fn finish(&mut self, before: Option<&Doc>) -> anyhow::Result<Doc> {
         self.ensure_in_time()?;
         self.uncover(before);
@@ -425,19 +425,19 @@ impl Found {
     }
 }
 
-/// The resources directly within an element.
+/// An element's direct child resources.
 pub(super) fn members(element: Node<'_>) -> Vec<NodeId> {
     element.children().filter(|child| KINDS.contains(&child.name())).map(Node::id).collect()
 }
 
-/// The resources that a constraint names.
+/// The resources that a constraint references.
 pub(super) fn resources_of(constraint: Node<'_>) -> impl Iterator<Item = &str> {
     let sets = constraint.children_named("resource_set").flat_map(Node::children);
     let own = REFERENCES.into_iter().filter_map(move |name| constraint.attr(name));
     own.chain(sets.filter_map(|reference| reference.attr("id")))
 }
 
-/// The names of an element's optional settings, without those of the resources in it.
+/// Names of an element's optional settings, excluding child resources.
 fn settings(element: Node<'_>) -> BTreeSet<String> {
     const OPTIONAL: [&str; 5] =
         ["description", "influence", "node-attribute", "resource-discovery", "role"];
@@ -462,7 +462,7 @@ fn settings(element: Node<'_>) -> BTreeSet<String> {
     parts.chain(own.map(str::to_owned)).collect()
 }
 
-/// A role as Pacemaker spells it since 2.1; any other word as it is.
+/// Normalizes a role to its Pacemaker 2.1 name; other words are unchanged.
 pub(super) fn role(name: &str) -> &str {
     match one_of(name, &["Master", "Slave", "Promoted", "Unpromoted", "Started", "Stopped"]) {
         Some("Master") => "Promoted",
@@ -471,7 +471,7 @@ pub(super) fn role(name: &str) -> &str {
     }
 }
 
-/// The value of an attribute as the schema spells it.
+/// Normalizes an attribute value to the schema's spelling.
 fn canonical(name: &str, value: &str) -> String {
     match name {
         "role" | "rsc-role" | "with-rsc-role" => role(value).to_owned(),

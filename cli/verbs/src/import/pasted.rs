@@ -1,4 +1,4 @@
-//! Repairs commands that were copied from a web page or a terminal. Every line keeps its number.
+//! Repairs commands pasted from a web page or a terminal, preserving line numbers.
 
 use text_base::{Lookalike, lookalike};
 
@@ -16,8 +16,8 @@ pub(super) fn is_unusual_space(c: char) -> bool {
     c.is_whitespace() && !c.is_ascii()
 }
 
-/// The text with ASCII quotes, spaces and dashes, and without prompts and the output between them. `is_input` says
-/// whether a line that begins with a word is input even without a prompt.
+/// Converts quotes, spaces and dashes to ASCII, and strips prompts and command output. `is_input` returns
+/// whether a line starting with a given word is input even without a prompt.
 pub(super) fn repaired(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<String>) -> String {
     let mut plain = String::with_capacity(text.len());
     for (number, line) in (1..).zip(text.lines()) {
@@ -28,7 +28,7 @@ pub(super) fn repaired(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<S
     without_prompts(&plain, is_input, notes)
 }
 
-/// Appends a line without typographic characters outside of quotes. Returns what was found.
+/// Appends a line, replacing typographic characters outside quotes. Returns what was found.
 fn straighten(line: &str, out: &mut String) -> Vec<&'static str> {
     let (mut found, mut rest) = (Vec::new(), line);
     let mut tell = |text: &'static str| {
@@ -102,7 +102,7 @@ fn is_comment(line: &str, rest: &str) -> bool {
     (rest.starts_with(' ') || line.trim_start().starts_with('#')) && program(rest).is_none()
 }
 
-/// `pcs` or `crm`, if the text begins with a call of it.
+/// `pcs` or `crm`, if the text starts with that command.
 fn program(text: &str) -> Option<&str> {
     let mut words = text.split_whitespace();
     let mut first = words.next()?;
@@ -112,7 +112,7 @@ fn program(text: &str) -> Option<&str> {
     first.rsplit('/').next().filter(|name| ["pcs", "crm"].contains(name))
 }
 
-/// What follows the prompt of a shell or of crm, if the line has one.
+/// The text after a shell or crm prompt, if the line has one.
 fn after_prompt(line: &str) -> Option<&str> {
     let (prompt, rest) = line.trim_start().split_once(['#', '$'])?;
     let name = prompt.trim_end();

@@ -1,6 +1,6 @@
-//! Reads scripts with commands of `pcs`, such as `pcs resource config --output-format=cmd` prints.
+//! Reads scripts of `pcs` commands, such as the output of `pcs resource config --output-format=cmd`.
 //!
-//! Each command has the effect that it has in pcs. One that pcs would refuse is left out, and so is one that deletes.
+//! Each command behaves as in pcs. Commands that pcs would reject, and deletions, are skipped.
 //!
 //! Source: the manual page pcs(8), and the behaviour of pcs 0.11.
 
@@ -94,7 +94,7 @@ fn command(
         ("constraint", kind) => constraints::read(found, words, flags, kind),
         ("property", "set") => {
             let pairs = required_pairs(words)?;
-            // Such a value would be taken for an empty one, which removes the property.
+            // Such a value would be mistaken for an empty one, which removes the property.
             let is_ambiguous = |pair: &String| pair.ends_with('=') && pair.matches('=').count() > 1;
             ensure!(!pairs.iter().any(is_ambiguous), "a value that ends with '=' is not supported");
             found.properties.extend(pairs);
@@ -123,7 +123,7 @@ fn command(
     }
 }
 
-/// The pairs of a command that only shows something without them.
+/// Reads the pairs of a command that is only a query without them.
 fn required_pairs(words: &mut Words<'_>) -> anyhow::Result<Vec<String>> {
     let pairs = words.pairs()?;
     words.end()?;

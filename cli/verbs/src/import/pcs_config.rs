@@ -1,7 +1,7 @@
-//! Reads the text that `pcs config` prints.
+//! Reads `pcs config` output.
 //!
-//! Its form has changed over time: that of resources with pcs 0.10.14 and 0.11.3, that of constraints with
-//! 0.11.6, and that of alerts with 0.11.10. Ids are kept where the text has them.
+//! The format changed for resources in pcs 0.10.14 and 0.11.3, for constraints in 0.11.6, and for alerts in
+//! 0.11.10. Ids are preserved where present.
 
 mod constraints;
 mod lines;
@@ -19,7 +19,7 @@ use cli_operator::text::for_shell;
 use super::found::{Found, role};
 use lines::{Line, pairs};
 
-/// Sections that every such text has, and resources as 'pcs resource config' prints them.
+/// Section headers that are always present, and resource lines from 'pcs resource config'.
 const MARKS: [&str; 8] = [
     "Cluster Name",
     "Resources",
@@ -30,13 +30,13 @@ const MARKS: [&str; 8] = [
     "Clone",
     "Bundle",
 ];
-/// What stands in an empty section.
+/// Placeholders for empty sections.
 const EMPTY: [&str; 3] = ["No alerts defined", "No defaults set", "No tags defined"];
-/// Attributes that are true or false, for which pcs writes 1 and 0.
+/// Boolean attributes, which pcs prints as 1 and 0.
 const SWITCHES: [&str; 6] =
     ["add-host", "enabled", "record-pending", "require-all", "sequential", "symmetrical"];
 
-/// Whether a line belongs to this text, and to no other one that can be imported.
+/// Whether a line is unique to this format.
 pub(super) fn is_mark(line: &str) -> bool {
     let name = line.trim().split_once(':').map(|(name, _)| name);
     name.is_some_and(|name| MARKS.contains(&name) || name.ends_with(" Constraints"))
@@ -58,7 +58,7 @@ fn take_over(found: &mut Found, section: &Line) {
             found.nodes.extend(names.map(str::to_owned));
         }
         "Resources" | "Stonith Devices" => each(found, statements, resources::read),
-        // Of 'pcs resource config'.
+        // Output of 'pcs resource config'.
         "Resource" | "Group" | "Clone" | "Bundle" => {
             each(found, from_ref(section), resources::read);
         }
@@ -94,7 +94,7 @@ fn take_over(found: &mut Found, section: &Line) {
     }
 }
 
-/// Takes over statements, each as a whole or not at all.
+/// Imports statements, each atomically.
 fn each(
     found: &mut Found,
     statements: &[Line],
@@ -112,7 +112,7 @@ fn left_out(found: &mut Found, line: &Line, why: &str) {
     found.notes.push(format!("line {}: '{begun} …' is left out: {why}", line.number));
 }
 
-/// `NAME=VALUE` as the CIB has it.
+/// Formats `NAME=VALUE` in CIB syntax.
 fn attribute(name: &str, value: &str) -> String {
     let value = match value {
         "0" if SWITCHES.contains(&name) => "false",
@@ -123,19 +123,19 @@ fn attribute(name: &str, value: &str) -> String {
     format!("{name}={value}")
 }
 
-/// The attributes in a text that has nothing else but ids.
+/// Parses text that contains only attributes and ids.
 fn attributes(text: &str) -> anyhow::Result<Vec<String>> {
     let pairs = pairs(text)?;
     let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
     Ok(pairs.map(|(name, value)| attribute(name, value)).collect())
 }
 
-/// Names and values, to make an element of them.
+/// Splits attributes into names and values.
 fn split(attributes: &[String]) -> Vec<(&str, &str)> {
     attributes.iter().filter_map(|text| text.split_once('=')).collect()
 }
 
-/// The name-value pairs of a block: on its own line, or one on each line in it.
+/// A block's name-value pairs: inline, or one per nested line.
 fn block(block: &Line) -> anyhow::Result<Vec<String>> {
     if let Some(rule) = block.inner.iter().find(|line| rules::is_rule(line)) {
         bail!("line {}: rules are not supported here", rule.number);
@@ -226,7 +226,7 @@ fn agent(
     Ok(new)
 }
 
-/// A block of defaults, or one of them: until pcs 0.10.6, it shows only these.
+/// A block of defaults, or a single default: until 0.10.6, pcs prints no blocks.
 fn defaults(found: &mut Found, section: &str, line: &Line) -> anyhow::Result<()> {
     let parent = found.section(section);
     let (kind, rest) = line.split();
@@ -242,7 +242,7 @@ fn defaults(found: &mut Found, section: &str, line: &Line) -> anyhow::Result<()>
     values.into_iter().try_for_each(|value| found.fill(block, &pairs(&value.text)?))
 }
 
-/// What belongs to `corosync.conf`.
+/// Settings that belong in `corosync.conf`.
 fn quorum(_: &mut Found, line: &Line) -> anyhow::Result<()> {
     let settings = |line: &Line| line.inner.iter().map(setting).collect::<anyhow::Result<Vec<_>>>();
     if line.split().0 != "Device" {

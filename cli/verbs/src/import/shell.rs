@@ -1,7 +1,7 @@
-//! Follows a shell script as far as that is possible without running anything.
+//! Interprets a shell script statically, without executing anything.
 //!
-//! Variables with fixed values, braces and `for` loops over fixed words are expanded. A command whose words are not
-//! known, or that may or may not run, is left out with a warning.
+//! Constant variables, braces and `for` loops over constant words are expanded. Commands with unknown
+//! arguments, and conditional commands, are skipped with a warning.
 
 mod expand;
 mod lexer;
@@ -13,36 +13,36 @@ use expand::Variables;
 pub(super) use lexer::{COMMANDS_MAX, leading_name};
 use lexer::{Joint, Piece, Simple, Word, bare};
 
-/// What a script has for an importer.
+/// Importer input extracted from a script.
 pub(super) enum Input {
     Call(Call),
-    /// Lines in the importer's own language, and the number of the first.
+    /// The starting line number and text of lines in the importer's own syntax.
     Verbatim(usize, String),
 }
 
-/// A call of the program whose commands are imported.
+/// An invocation of the program being imported.
 pub(super) struct Call {
     pub(super) line: usize,
     /// The name of the program, and its arguments.
     pub(super) words: Vec<String>,
-    /// The lines of its here-document, with their numbers.
+    /// Here-document lines, with line numbers.
     pub(super) input: Vec<(usize, String)>,
 }
 
-/// A compound command that has begun.
+/// An open compound command.
 struct Block {
-    /// The reserved word that ends it.
+    /// The closing reserved word.
     end: &'static str,
-    /// Whether it is unknown if its commands run.
+    /// Whether the commands may or may not run.
     is_conditional: bool,
     repeats: Option<Loop>,
 }
 
 struct Loop {
     variable: String,
-    /// The values that are left, the next one last.
+    /// Remaining values, in reverse order.
     values: Vec<String>,
-    /// The index of the first command of its body.
+    /// Index of the first command in the body.
     body: usize,
 }
 
@@ -52,7 +52,7 @@ struct Shell {
     blocks: Vec<Block>,
     /// The next block is the body of a function.
     defines_function: bool,
-    /// Why no further command is imported.
+    /// The reason why the import has stopped.
     ended: Option<&'static str>,
     /// The previous command is known to have succeeded.
     succeeded: bool,
@@ -75,8 +75,8 @@ pub(super) fn mentions(text: &str, program: &str) -> bool {
     })
 }
 
-/// Passes each call of `program` to `import`, which returns whether it was applied. Lines whose first word satisfies
-/// `is_verbatim` are passed as they are.
+/// Passes each invocation of `program` to `import`, which returns whether it was applied. Lines whose first
+/// word satisfies `is_verbatim` are passed unchanged.
 pub(super) fn follow(
     text: &str,
     program: &str,
@@ -139,7 +139,7 @@ fn assigned(word: &[Piece]) -> Option<&str> {
 }
 
 impl Shell {
-    /// Why a command at this point cannot be imported.
+    /// The reason, if any, why a command at this point cannot be imported.
     fn obstacle(&self, is_conditional: bool) -> Option<&'static str> {
         let in_block = self.blocks.last().is_some_and(|block| block.is_conditional);
         let block = "it is in a condition, a function or a loop that only a shell can evaluate";
@@ -203,7 +203,7 @@ impl Shell {
             _ => Vec::new(),
         };
         values.reverse();
-        // Wildcards would be replaced by names of files.
+        // Wildcards would expand to file names.
         let is_known = self.obstacle(is_conditional).is_none()
             && !values.iter().any(|value| value.contains(['*', '?', '[']));
         match values.pop().filter(|_| is_known) {
@@ -241,7 +241,7 @@ impl Shell {
         };
     }
 
-    /// The call of `program` that a command is; `None` for one that only concerns the shell.
+    /// Interprets a simple command as an invocation of `program`; `None` if it only affects the shell.
     fn simple(
         &mut self,
         command: &Simple,
@@ -331,7 +331,7 @@ fn name_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// How many words come before the actual command, as in `sudo -u root pcs`.
+/// Number of words before the actual command, as in `sudo -u root pcs`.
 fn wrappers(words: &[String]) -> usize {
     let mut at = 0;
     while let Some(word) = words.get(at) {

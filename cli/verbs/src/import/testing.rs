@@ -5,7 +5,7 @@ use crm_api::Info;
 
 use super::found::Found;
 
-/// Two nodes, a group with two members, a resource on its own, a constraint, a fencing level and defaults.
+/// Two nodes, a group with two members, a standalone resource, a constraint, a fencing level and defaults.
 const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
 <crm_config/><nodes><node id="1" uname="alpha"/><node id="2" uname="beta"/></nodes><resources>
 <group id="shop"><primitive id="files" class="ocf" provider="x" type="y"/>
@@ -72,7 +72,7 @@ impl Imported {
         self
     }
 
-    /// There are exactly these warnings, each with this line and this text in it.
+    /// Asserts exactly these warnings, each given as line number and substring.
     #[track_caller]
     pub(super) fn warns(&self, expected: &[(usize, &str)]) -> &Imported {
         let fits = |(note, (line, text)): (&String, &(usize, &str))| {
@@ -84,7 +84,7 @@ impl Imported {
         self
     }
 
-    /// The ids of the resources directly in this one, or of those at the top.
+    /// Ids of the direct children of `id`, or of the top-level resources.
     #[track_caller]
     pub(super) fn members(&self, id: Option<&str>) -> Vec<&str> {
         let all = cli_operator::resource::resources(&self.doc).unwrap();

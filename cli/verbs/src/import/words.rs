@@ -1,15 +1,15 @@
-//! The words of a statement.
+//! The tokens of a statement.
 //!
-//! A reader gets them only by consuming them from the front, and [`Found::statement`](super::found::Found::statement)
-//! rejects a statement that has words left. So a word that no reader knows cannot be dropped silently.
+//! A parser can only consume tokens from the front, and [`Found::statement`](super::found::Found::statement)
+//! rejects a statement with leftover tokens, so an unknown token cannot be dropped silently.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 
-/// The most words in one statement.
+/// Maximum number of words per statement.
 pub(super) const WORDS_MAX: usize = 10_000;
-/// How many characters of a word a message shows.
+/// Maximum characters of a word shown in a message.
 const SHOWN_MAX: usize = 60;
 
 /// The words that have not been consumed yet.
@@ -51,7 +51,7 @@ impl<'a> Words<'a> {
         self.take_if(|word| word == keyword).is_some()
     }
 
-    /// Consumes the next word if it is one of these, in any case. Returns it as it is spelled here.
+    /// Consumes the next word if it matches a keyword, ignoring case. Returns the canonical spelling.
     pub(super) fn keyword(&mut self, keywords: &[&'static str]) -> Option<&'static str> {
         let keyword = one_of(self.peek()?, keywords)?;
         self.rest = &self.rest[1..];
@@ -103,19 +103,19 @@ pub(super) fn value_of<'a>(pairs: &'a [String], name: &str) -> Option<&'a str> {
     pairs.iter().find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// The keyword that equals `word` apart from case.
+/// The keyword that equals `word`, ignoring case.
 pub(super) fn one_of(word: &str, keywords: &[&'static str]) -> Option<&'static str> {
     keywords.iter().copied().find(|keyword| keyword.eq_ignore_ascii_case(word))
 }
 
-/// A word for a message: shortened, and without its value, which may be a password.
+/// Formats a word for a message: truncated, and without its value, which may be a password.
 pub(super) fn shown(word: &str) -> String {
     let name = word.split_inclusive('=').next().unwrap_or_default();
     let begin: String = name.chars().take(SHOWN_MAX).collect();
     if begin.len() < word.len() { begin + "…" } else { begin }
 }
 
-/// What a `#` that stands alone means.
+/// The meaning of a standalone `#`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hash {
     Comment,

@@ -1,6 +1,6 @@
-//! YAML as a tree with lines.
+//! A YAML tree with line numbers.
 //!
-//! Reading a part marks it as used, and [`Part::unused`] lists the rest. So a setting that no reader knows cannot be
+//! Reading a node marks it as used, and [`Part::unused`] lists the rest, so an unknown setting cannot be
 //! dropped silently.
 
 use std::cell::Cell;
@@ -11,19 +11,19 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::pasted::{is_typographic_quote, is_unusual_space};
 
-/// The most parts of a file, with all repetitions by aliases.
+/// Maximum number of nodes in a file, after alias expansion.
 const PARTS_MAX: usize = 100_000;
-/// The most memory for these parts and the copies that anchors need, in bytes.
+/// Maximum memory for nodes and anchor copies, in bytes.
 const BYTES_MAX: usize = 32 << 20;
-/// How much may be read again after corrections, in bytes. What is wrong then is an error.
+/// Maximum bytes reparsed after automatic corrections. Remaining problems are errors.
 const AGAIN_MAX: usize = 32 << 20;
-/// How deep parts may be in others.
+/// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// A part of a file.
+/// A YAML node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Part {
-    /// Its line, or that of its key.
+    /// Line of the node, or of its key.
     pub(super) line: usize,
     value: Value,
     is_used: Cell<bool>,
@@ -31,9 +31,9 @@ pub(super) struct Part {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Value {
-    /// No value, which is read as an empty text, list or map.
+    /// Null, read as an empty string, list or map.
     Nothing,
-    /// A text, number or the like.
+    /// A scalar.
     Text(String),
     List(Vec<Part>),
     Map(Vec<(String, Part)>),
@@ -56,7 +56,7 @@ impl Part {
         self.entries().iter().find(|(name, _)| name == key).map(|(_, part)| part)
     }
 
-    /// The entries of a map; nothing for others. Each entry is only used once it is read itself.
+    /// Map entries; empty for other nodes. An entry counts as used only once it is read itself.
     pub(super) fn entries(&self) -> &[(String, Part)] {
         let entries = match &self.value {
             Value::Map(entries) => &entries[..],
@@ -67,7 +67,7 @@ impl Part {
         entries
     }
 
-    /// The items of a list, or the only one.
+    /// List items, or the node itself as a single item.
     pub(super) fn items(&self) -> &[Part] {
         let items = match &self.value {
             Value::List(items) => &items[..],
@@ -89,7 +89,7 @@ impl Part {
         Some(text)
     }
 
-    /// Whether it says yes or no. Anything else stays unused.
+    /// Reads a boolean. Any other value stays unused.
     pub(super) fn flag(&self) -> Option<bool> {
         let text = self.text()?;
         let flag = if text.is_empty() { Some(false) } else { cib_model::parse_bool(text) };
@@ -97,20 +97,20 @@ impl Part {
         flag
     }
 
-    /// Counts as used only if it is one of these texts, which need nothing to be done.
+    /// Marks the node as used only if it has one of these values, which need no translation.
     pub(super) fn expect(&self, texts: &[&str]) {
         let fits =
             self.text().is_some_and(|text| texts.iter().any(|own| own.eq_ignore_ascii_case(text)));
         self.is_used.set(fits);
     }
 
-    /// Marks it as used with everything in it, although it is not read.
+    /// Marks the node and its descendants as used without reading them.
     pub(super) fn accept(&self) {
         self.is_used.set(true);
         self.inner().for_each(Part::accept);
     }
 
-    /// Marks it as unused again: it was read, but has no effect.
+    /// Marks the node as unused again: it was read, but has no effect.
     pub(super) fn reject(&self) {
         self.is_used.set(false);
     }
@@ -124,8 +124,7 @@ impl Part {
         items.iter().chain(entries.iter().map(|(_, part)| part))
     }
 
-    /// The outermost unused parts in this one, each with its line and the keys that lead to it. Extensions, whose keys
-    /// begin with `x-`, are not among them.
+    /// The outermost unused descendants, each with its line and key path. Excludes `x-` extensions.
     pub(super) fn unused(&self) -> Vec<(usize, Vec<&str>)> {
         let mut all = Vec::new();
         self.collect_unused(&mut Vec::new(), &mut all);
@@ -148,7 +147,7 @@ impl Part {
         }
     }
 
-    /// Its size, with everything in it.
+    /// Size including descendants.
     fn size(&self) -> Size {
         let text = match &self.value {
             Value::Text(text) => text.len(),
@@ -165,7 +164,7 @@ impl Part {
         })
     }
 
-    /// Replaces all texts that are not keys.
+    /// Replaces all scalars except keys.
     pub(super) fn replace(
         &mut self,
         with: &mut impl FnMut(usize, &str) -> anyhow::Result<String>,
@@ -199,17 +198,17 @@ impl Size {
     }
 }
 
-/// A list or map that has begun.
+/// An open list or map.
 struct Open {
     anchor: usize,
     part: Part,
-    /// It has the tag `!reset`.
+    /// Tagged `!reset`.
     is_reset: bool,
     /// The key whose value comes next, and its line.
     key: Option<(String, usize)>,
     /// For each key, its position in the map.
     positions: BTreeMap<String, usize>,
-    /// The keys that are written in this map, and not merged into it.
+    /// Keys written in this map, as opposed to merged into it.
     written: BTreeSet<String>,
 }
 
@@ -308,22 +307,22 @@ fn with_ordinary_spaces(text: &str, notes: &mut Vec<String>) -> String {
     out
 }
 
-/// Where the line begins that continues a list or map in brackets, if it is not to the right of what the list
-/// belongs to. YAML demands that, and the parser too, but hardly any other program, so many files have it.
+/// Offset of an under-indented continuation line in a flow collection. YAML and the parser reject this, but
+/// most other programs accept it, so it is common.
 fn outdented(text: &str, error: &anyhow::Error) -> Option<usize> {
     let error = error.downcast_ref::<ScanError>()?;
     let before = error.marker().line().checked_sub(1)?;
-    // The second one is about words without quotes.
+    // The second error occurs for unquoted scalars.
     let errors = ["invalid indentation", "invalid indentation in flow construct"];
     let is_it = errors.contains(&error.info());
     is_it.then(|| text.split_inclusive('\n').take(before).map(str::len).sum())
 }
 
-/// Warns about a tag of an application. Returns whether it is Compose's `!reset`.
+/// Warns about an application-specific tag. Returns whether it is Compose's `!reset`.
 fn is_reset(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> bool {
     let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return false };
     match tag.suffix.as_str() {
-        // It only matters when files are merged.
+        // Relevant only when files are merged.
         "override" => {}
         "reset" => notes
             .push(format!("line {line}: the value with the tag !reset is left out, as in Compose")),

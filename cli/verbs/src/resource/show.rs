@@ -1,4 +1,4 @@
-//! Resources as lists.
+//! Resource listings.
 
 use cli_operator::entry::agent;
 use cli_operator::relations;

@@ -1,34 +1,32 @@
-//! What the screen asks the cluster, and has it do.
+//! Requests from the terminal UI to the cluster.
 
 use cli_operator::Cluster;
 use cli_operator::order::{Order, Prospect};
 
 use crate::explain;
 
-/// A question or an order.
+/// A query or an operator action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// Why is this resource where it is?
+    /// Explain this resource's placement.
     Explain(String),
-    /// What would this order do?
+    /// Preview an action.
     Predict(Order),
-    /// The order itself, for which somebody has seen what it does.
+    /// Execute an action whose preview the user has confirmed.
     CarryOut(Order, Prospect),
 }
 
-/// The answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// A text for the screen.
+    /// Text to display.
     Text(String),
-    /// What the order would do.
+    /// The preview of an action.
     Effects(Order, Prospect),
-    /// The order is carried out.
+    /// The action was executed.
     Done,
 }
 
 impl Question {
-    /// As a title.
     pub(super) fn title(&self) -> String {
         match self {
             Question::Explain(resource) => format!("Why {resource} is where it is"),

@@ -1,4 +1,4 @@
-//! Draws the screen: a title, the list or what lies over it, and a row that says what can be done.
+//! Draws the screen: a title, the list or an overlay, and a row of key hints.
 
 use ratatui::Frame;
 use ratatui::style::{Color, Modifier, Style};
@@ -53,7 +53,7 @@ fn entry(screen: &Screen, text: &str, is_selected: bool, style: Style) -> Line<'
     }
 }
 
-/// The rows around one of them.
+/// The visible rows around the row at index `around`.
 fn window(rows: Rows, height: usize, around: usize) -> Rows {
     let top = around.saturating_sub(height / 2).min(rows.len().saturating_sub(height));
     rows.into_iter().skip(top).collect()
@@ -89,7 +89,7 @@ fn list(screen: &Screen) -> (Line<'static>, Rows) {
     (title, window(rows, screen.height(), around))
 }
 
-/// What has happened, or else what can be done.
+/// The latest message, or else the key hints.
 fn last_row(screen: &Screen) -> String {
     match (&screen.over, &screen.asked) {
         (Over::Filter, _) => format!("/{}_", screen.filter),

@@ -1,29 +1,26 @@
-//! The status as lines of text, each with what it is about.
+//! The status as lines of text, each tagged with its subject.
 
 use cli_operator::rough;
 use cli_operator::status::{LOST, Node, Resource, Status, VOTES_ONLY};
 use crm_fencer::Ready;
 
-/// What a line is about.
+/// The subject of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum About {
     /// A title, or a blank line.
     Nothing,
-    /// What an operator has to know.
+    /// A problem that needs attention.
     Attention,
-    /// This node.
     Node(String),
-    /// This resource.
     Resource(String),
     /// A failed operation.
     Failure { resource: String, node: String },
 }
 
-/// A line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) about: About,
-    /// Whether something is wrong.
+    /// Whether the line reports a problem.
     pub(super) is_alarm: bool,
     pub(super) text: String,
 }
@@ -38,7 +35,7 @@ impl Line {
     }
 }
 
-/// The status for people. The first line is about the whole cluster.
+/// The human-readable status. The first line is the cluster summary.
 pub(super) fn lines(shown: &Status) -> Vec<Line> {
     let quorum = if shown.quorate { "has quorum" } else { "NO QUORUM" };
     let dc = shown.dc.as_deref().unwrap_or("none");

@@ -1,4 +1,4 @@
-//! What is on the screen, and what keys do. It knows neither the terminal nor the cluster nor the time.
+//! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
 use cli_operator::order::{Order, Prospect};
 use cli_operator::status::{Node, Resource, Status};
@@ -9,17 +9,15 @@ use super::answer::{Answer, Question};
 use super::lines::{About, Line, lines};
 use crate::preview::paragraphs;
 
-/// What a key has asked for.
+/// The effect requested by a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wish {
-    /// End.
     Quit,
-    /// Ask the cluster; the answer goes to [`Screen::on_answer`].
+    /// Send a request to the cluster; the response goes to [`Screen::on_answer`].
     Ask(Question),
 }
 
-/// Keys that do something with the selected line: the name for the last row of the screen, and what it
-/// does.
+/// Keys that act on the selected line, each with its hint label and description.
 pub(super) const ACTIONS: [(char, &str, &str); 6] = [
     ('e', "explain", "Why a resource is where it is, or the state of a node"),
     ('m', "move", "Move a resource, or let the cluster choose its node again"),
@@ -37,39 +35,38 @@ const OTHERS: [(&str, &str); 5] = [
     ("q, Ctrl-C", "Quit"),
 ];
 
-/// The most that is said about a lost connection: the state matters more.
+/// Maximum rows for the lost-connection warning, to leave room for the status.
 const WARNING_ROWS: usize = 4;
 
-/// What lies over the list.
+/// The overlay on top of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Over {
-    /// Nothing.
     Nothing,
     /// The filter is being typed.
     Filter,
-    /// A text; with an order if it shows the effects of one that waits for a confirmation.
+    /// Text; `order` is set if it is the preview of an action that awaits confirmation.
     Text { title: String, text: String, scroll: usize, order: Option<(Order, Prospect)> },
-    /// Some orders, one of which is selected.
+    /// A menu of actions.
     Choice { title: String, orders: Vec<Order>, selected: usize },
 }
 
-/// The whole state.
+/// Complete UI state.
 #[derive(Debug)]
 pub(super) struct Screen {
     pub(super) size: Size,
     /// Whether the user wants colours.
     pub(super) is_coloured: bool,
-    /// The latest status that is known.
+    /// The last known status.
     status: Option<Status>,
-    /// Since when the cluster cannot be asked, and why.
+    /// Time and reason of the connection loss.
     pub(super) lost: Option<(String, String)>,
     /// The selected line, counted without titles.
     pub(super) selected: usize,
     pub(super) filter: String,
     pub(super) over: Over,
-    /// What has not been answered yet. There is one at a time.
+    /// The request in flight; at most one at a time.
     pub(super) asked: Option<Question>,
-    /// What has come of the last key.
+    /// Result of the last key press.
     pub(super) message: String,
 }
 
@@ -88,7 +85,7 @@ impl Screen {
         }
     }
 
-    /// The line about the cluster, and the others as far as the filter lets them through.
+    /// The cluster summary line, and the other lines that match the filter.
     pub(super) fn lines(&self) -> Option<(Line, Vec<Line>)> {
         let mut all = lines(self.status.as_ref()?);
         let filter = self.filter.to_lowercase();
@@ -100,18 +97,18 @@ impl Screen {
         Some((first, all))
     }
 
-    /// What the lines that can be selected are about.
+    /// Subjects of the selectable lines.
     fn subjects(&self) -> Vec<About> {
         let lines = self.lines().map(|(_, lines)| lines).unwrap_or_default();
         lines.into_iter().map(|line| line.about).filter(|about| *about != About::Nothing).collect()
     }
 
-    /// What the selected line is about.
+    /// Subject of the selected line.
     pub(super) fn subject(&self) -> About {
         self.subjects().into_iter().nth(self.selected).unwrap_or(About::Nothing)
     }
 
-    /// Shows another status. What was selected remains selected.
+    /// Updates the status, preserving the selection.
     pub(super) fn on_status(&mut self, status: Status) {
         let before = self.subject();
         self.status = Some(status);
@@ -123,7 +120,7 @@ impl Screen {
         }
     }
 
-    /// The cluster cannot be asked.
+    /// Records that the connection to the cluster is lost.
     pub(super) fn on_loss(&mut self, now: String, reason: String) {
         let since = self.lost.take().map_or(now, |(since, _)| since);
         self.lost = Some((since, reason));
@@ -145,7 +142,7 @@ impl Screen {
             }
             Err(reason) => (reason, None),
         };
-        // Whoever is typing must not confirm anything by that.
+        // A user who is typing must not confirm an action by accident.
         match self.over {
             Over::Nothing => self.over = Over::Text { title, text, scroll: 0, order },
             _ => self.message = format!("{title}: there is an answer; ask again to see it"),
@@ -237,7 +234,7 @@ impl Screen {
         None
     }
 
-    /// Where a key leads to in a list or a text, if it does; that may be after its end.
+    /// The position after a navigation key, or `None` for other keys. May be past the end.
     fn moved(&self, key: KeyCode, from: usize) -> Option<usize> {
         Some(match key {
             KeyCode::Up | KeyCode::Char('k') => from.saturating_sub(1),
@@ -254,7 +251,7 @@ impl Screen {
         self.selected = index.min(self.subjects().len().saturating_sub(1));
     }
 
-    /// Changes the filter, and selects the same thing as before if it is still there.
+    /// Changes the filter, preserving the selection if it is still visible.
     fn keep_subject(&mut self, change: impl FnOnce(&mut String)) {
         let before = self.subject();
         change(&mut self.filter);
@@ -317,7 +314,7 @@ impl Screen {
         Some(Wish::Ask(question))
     }
 
-    /// Where a resource can be moved to.
+    /// Menu of destinations for a resource.
     fn places(&self, resource: &str) -> Over {
         let nodes = self.status.iter().flat_map(|status| &status.nodes);
         let nodes = nodes.filter(|node| node.state.starts_with("online"));
@@ -328,7 +325,7 @@ impl Screen {
         Over::Choice { title: format!("Where {resource} runs"), orders, selected: 0 }
     }
 
-    /// What is said while the cluster cannot be asked.
+    /// The warning shown while disconnected.
     pub(super) fn warning(&self) -> Vec<String> {
         let Some((since, reason)) = &self.lost else { return Vec::new() };
         let shown = match self.status {
@@ -341,18 +338,18 @@ impl Screen {
         rows
     }
 
-    /// The width of a text: the first column shows what is selected.
+    /// Width available for text; the first column holds the selection marker.
     pub(super) fn width(&self) -> usize {
         usize::from(self.size.width).saturating_sub(1)
     }
 
-    /// The rows for a list or a text.
+    /// Rows available for the list or a text.
     pub(super) fn height(&self) -> usize {
         usize::from(self.size.height).saturating_sub(2 + self.warning().len())
     }
 }
 
-/// The keys of [`ACTIONS`] that do something with such a line.
+/// The keys of [`ACTIONS`] that apply to this subject.
 pub(super) fn keys(subject: &About) -> &'static [char] {
     match subject {
         About::Resource(_) => &['e', 'm', 'r', 'c'],
@@ -372,7 +369,7 @@ fn help() -> Over {
     Over::Text { title: "Keys".to_owned(), text, scroll: 0, order: None }
 }
 
-/// What is known about a node.
+/// Details of a node.
 fn node_text(status: &Status, name: &str) -> String {
     fn add(resources: &[Resource], node: &str, found: &mut Vec<String>) {
         for resource in resources {
@@ -401,7 +398,7 @@ fn node_text(status: &Status, name: &str) -> String {
     text
 }
 
-/// A line as rows of a limited width, broken between words. Further rows are indented.
+/// Word-wraps a line to `width`, indenting continuation rows.
 pub(super) fn wrapped(line: &str, width: usize) -> Vec<String> {
     let width = width.max(1);
     let mut rest: Vec<char> = line.chars().collect();
@@ -410,7 +407,7 @@ pub(super) fn wrapped(line: &str, width: usize) -> Vec<String> {
     let mut rows = Vec::new();
     while rest.len() > width {
         let begin = rest.iter().take_while(|c| **c == ' ').count();
-        // Without a blank, the word is cut.
+        // Without a space, split the word.
         let end = (begin + 1..=width).rev().find(|at| rest[*at] == ' ').unwrap_or(width);
         let row: String = rest[..end].iter().collect();
         rows.push(row.trim_end().to_owned());

@@ -1,5 +1,4 @@
-//! Runs the screen on the terminal. Everything that happens comes as an event to one loop: keys, signals,
-//! and what the cluster says.
+//! Runs the UI on the terminal. One event loop handles keys, signals and cluster updates.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread::{self, JoinHandle};
@@ -19,24 +18,24 @@ use super::answer::{Answer, Question, answer};
 use super::draw::draw;
 use super::screen::{Screen, Wish};
 
-/// How old the status may become, and how long to wait before connecting again.
+/// Status refresh and reconnect interval.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Events that have not been looked at. Whoever sends more has to wait.
+/// Capacity of the event queue; senders block when it is full.
 const EVENTS_MAX: usize = 64;
 
 enum Event {
     Key(KeyEvent),
     Size(Size),
     Status(Box<Status>),
-    /// The cluster cannot be asked.
+    /// The cluster is unreachable.
     Lost(String),
     Answer(Box<(Question, Result<Answer, String>)>),
     Signal(Signal),
-    /// The terminal is gone, or something has failed that must not.
+    /// The terminal is gone, or a fatal error occurred.
     Broken(String),
 }
 
-/// Says that its thread has panicked. The panic itself has restored the terminal by then.
+/// Guard that reports a panic in its thread. The panic has already restored the terminal by then.
 struct Alive(SyncSender<Event>);
 
 impl Drop for Alive {
@@ -47,7 +46,7 @@ impl Drop for Alive {
     }
 }
 
-/// Restores the terminal, however the loop ends.
+/// Restores the terminal on drop.
 struct Restored;
 
 impl Drop for Restored {
@@ -56,8 +55,8 @@ impl Drop for Restored {
     }
 }
 
-/// The order that is being carried out: what it is, and who does it. A restart that is left half done
-/// would leave the resource stopped, so the end of the program waits for it.
+/// Description and thread of the action in flight. Joined on exit, because an interrupted restart would leave
+/// the resource stopped.
 struct UnderWay(Option<(String, JoinHandle<()>)>);
 
 impl Drop for UnderWay {
@@ -70,7 +69,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// Has something done by a thread that can send events.
+/// Spawns a worker thread that can send events.
 fn start(events: &SyncSender<Event>, work: fn(&SyncSender<Event>)) {
     let events = events.clone();
     thread::spawn(move || {
@@ -79,10 +78,10 @@ fn start(events: &SyncSender<Event>, work: fn(&SyncSender<Event>)) {
     });
 }
 
-/// Shows the status until the user has seen enough.
+/// Shows the status until the user quits.
 pub(super) fn run() -> anyhow::Result<()> {
     let signals = ending_signals();
-    // Before there are other threads, which inherit this.
+    // Block signals before spawning threads, which inherit the mask.
     signals.thread_block().context("cannot wait for signals")?;
     let mut order = UnderWay(None);
     let (sender, events) = sync_channel(EVENTS_MAX);
@@ -100,13 +99,13 @@ pub(super) fn run() -> anyhow::Result<()> {
     drop(events);
     drop(order);
     match ended? {
-        // As if nobody had caught it.
+        // Re-raise the signal to get its default action.
         Some(signal) => raise(signal).context("cannot end"),
         None => Ok(()),
     }
 }
 
-/// Returns the signal that has ended it, if one has.
+/// Returns the signal that ended the loop, if any.
 fn show(
     terminal: &mut ratatui::DefaultTerminal,
     mut screen: Screen,
@@ -166,7 +165,7 @@ fn read_keys(events: &SyncSender<Event>) {
     }
 }
 
-/// Asks over a connection of its own: an answer may take long.
+/// Sends a request on a separate connection, because the response may be slow.
 fn ask(question: Question, events: SyncSender<Event>) -> JoinHandle<()> {
     thread::spawn(move || {
         let alive = Alive(events);
@@ -177,7 +176,7 @@ fn ask(question: Question, events: SyncSender<Event>) -> JoinHandle<()> {
     })
 }
 
-/// Sends the status whenever something has changed, and connects again if the daemon goes away.
+/// Sends the status on every change, and reconnects if the daemon goes away.
 fn follow(events: &SyncSender<Event>) {
     while let Err(error) = follow_once(events) {
         if events.send(Event::Lost(crate::text_of(&error))).is_err() {
@@ -187,7 +186,7 @@ fn follow(events: &SyncSender<Event>) {
     }
 }
 
-/// Ends well if nobody wants to know any more.
+/// Returns `Ok` once the receiver is dropped.
 fn follow_once(events: &SyncSender<Event>) -> anyhow::Result<()> {
     let mut cluster = Cluster::over(client::connect()?);
     let changes = changes()?;
@@ -197,7 +196,7 @@ fn follow_once(events: &SyncSender<Event>) -> anyhow::Result<()> {
             return Ok(());
         }
         match changes.recv_timeout(PERIOD) {
-            // What follows soon is shown together with it.
+            // Debounce further changes.
             Ok(()) => thread::sleep(SETTLE),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => bail!("the daemon has ended"),
@@ -205,11 +204,11 @@ fn follow_once(events: &SyncSender<Event>) -> anyhow::Result<()> {
     }
 }
 
-/// Receives something after each change, until the connection breaks.
+/// Yields a notification after each change, until the connection breaks.
 fn changes() -> anyhow::Result<Receiver<()>> {
     let mut cluster = Cluster::over(client::connect()?);
     cluster.ask(Request::Subscribe)?;
-    // One is enough: it stands for all changes that nobody has looked at.
+    // A capacity of one coalesces pending notifications.
     let (sender, changes) = sync_channel(1);
     thread::spawn(move || {
         while let Ok(Response::Event(event)) = cluster.receive() {

@@ -1,8 +1,8 @@
-//! Pictures of the screen after keys, as text in `tests/screens`.
+//! Screen snapshot tests, stored as text in `tests/screens`.
 //!
-//! A file begins with what it shows. After `---` there are keys, and then the screen as it is once
-//! they were pressed. `size=80x24` changes its size; `lost` and `found` are about the daemon.
-//! `UPDATE_EXPECT=1` writes the pictures again. The cluster is the CIB in `cluster.xml`.
+//! A file starts with a description. Each `---` is followed by keys, and then by the screen after they are
+//! pressed. `size=80x24` resizes it; `lost` and `found` disconnect and reconnect the daemon.
+//! `UPDATE_EXPECT=1` rewrites the snapshots. The cluster is the CIB in `cluster.xml`.
 
 use std::fs;
 use std::path::Path;
@@ -27,7 +27,7 @@ fn folder() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/screens")
 }
 
-/// A user in front of a cluster.
+/// A simulated user session.
 struct User {
     screen: Screen,
     cluster: Cluster,
@@ -49,7 +49,7 @@ impl User {
         self.screen.on_status(status::of(&mut self.cluster).unwrap());
     }
 
-    /// Presses a key. Everything that it asks for is answered at once.
+    /// Presses a key and answers any resulting request synchronously.
     fn press(&mut self, key: KeyCode) {
         let wish = self.screen.on_key(KeyEvent::new(key, KeyModifiers::NONE));
         if let Some(Wish::Ask(question)) = wish {
@@ -161,7 +161,7 @@ fn an_answer_does_not_take_the_keys_of_somebody_who_types() {
     let Some(Wish::Ask(question)) = user.screen.on_key(KeyCode::Char('c').into()) else {
         panic!("the effects are asked for first");
     };
-    // There is one question at a time.
+    // Only one request is in flight at a time.
     assert_eq!(user.screen.on_key(KeyCode::Char('r').into()), None);
     user.screen.on_key(KeyCode::Char('/').into());
     let effects = answer(&question, &mut user.cluster).unwrap();

@@ -1,4 +1,4 @@
-//! Files with variables: `.env`, and those that a service names in `env_file`.
+//! Environment files: `.env` and a service's `env_file`.
 //!
 //! Source: "Env_file format" in the Compose Specification, and the behaviour of Docker Compose.
 
@@ -6,10 +6,10 @@ use anyhow::{Context, ensure};
 
 use super::variables::{Values, Variables};
 
-/// The most variables in one file.
+/// Maximum number of variables per file.
 const COUNT_MAX: usize = 100_000;
 
-/// The variables in a file, in its order. They are added to `own` as well, and can refer to what is in it.
+/// Parses a file's variables in order. They can refer to `own`, and are added to it.
 pub(super) fn parse(
     path: &str,
     text: &str,
@@ -49,12 +49,12 @@ pub(super) fn parse(
     }
 }
 
-/// The value of a variable as it is written.
+/// A variable's raw value.
 enum Written {
-    /// Only a name: the value is that of the environment.
+    /// A name only: the value is inherited from the environment.
     Nothing,
     Literal(String),
-    /// Its variables are to be filled in.
+    /// Subject to interpolation.
     Template(String),
 }
 
@@ -62,7 +62,7 @@ fn end_of_line(text: &str) -> (&str, &str) {
     text.split_at(text.find('\n').unwrap_or(text.len()))
 }
 
-/// `[export] NAME[=VALUE]` or `NAME: VALUE`, and the text after it.
+/// Parses `[export] NAME[=VALUE]` or `NAME: VALUE`, and returns the remaining text.
 fn statement(text: &str) -> anyhow::Result<(&str, Written, &str)> {
     let is_blank = |c: char| c.is_whitespace() && c != '\n';
     let text =
@@ -90,7 +90,7 @@ fn statement(text: &str) -> anyhow::Result<(&str, Written, &str)> {
     Ok((name, if mark == '"' { Written::Template(value) } else { Written::Literal(value) }, rest))
 }
 
-/// The value up to the closing quotation mark, and the text after that.
+/// Returns the value up to the closing quote, and the remaining text.
 fn unquoted(text: &str, mark: char) -> Option<(String, &str)> {
     let (mut value, mut chars) = (String::new(), text.chars());
     loop {
@@ -99,7 +99,7 @@ fn unquoted(text: &str, mark: char) -> Option<(String, &str)> {
             '\\' => match chars.next()? {
                 c if c == mark => value.push(c),
                 c if mark == '\'' => value.extend(['\\', c]),
-                // Interpolation makes that one dollar sign.
+                // Interpolation turns `$$` into one dollar sign.
                 '$' => value.push_str("$$"),
                 c => match "abfnrtv\\".find(c) {
                     Some(at) => value.push(char::from(b"\x07\x08\x0c\n\r\t\x0b\\"[at])),

@@ -11,10 +11,10 @@ use crate::import::file;
 use crate::import::yaml::Part;
 
 impl Service {
-    /// All of it goes into a file: a name does not tell for sure whether a value is secret.
+    /// Writes all variables to a file, since secrets cannot be reliably identified by name.
     pub(super) fn environment(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
         for (text, item) in pairs(part) {
-            // A name alone has the value that it has here.
+            // A bare name inherits its value from the environment.
             let inherited = || Some((text.as_str(), project.variables.get(&text)?));
             if let Some((name, value)) = text.split_once('=').or_else(inherited) {
                 project.variables.spend(value.len()).map_err(Fatal)?;
@@ -25,7 +25,7 @@ impl Service {
         Ok(())
     }
 
-    /// The line for a variable in the file that the container engine reads, if it can have one.
+    /// Formats a variable for the container engine's env file, if it is representable.
     fn variable(&mut self, line: usize, name: &str, value: &str) -> Option<String> {
         if value.contains(['\n', '\r']) {
             let service = &self.name;
@@ -38,7 +38,8 @@ impl Service {
         Some(format!("{name}={value}"))
     }
 
-    /// The container engine takes such files literally. If that makes a difference, the values are copied.
+    /// Container engines read env files literally. Where Compose would read them differently, the values are
+    /// copied.
     pub(super) fn env_files(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
         let (mut paths, mut values, mut own) = (Vec::new(), Vec::new(), Values::new());
         let mut are_literal = true;
@@ -79,7 +80,7 @@ impl Service {
             paths.push(path);
         }
         if !are_literal {
-            // Those of 'environment' come last, and are in force.
+            // Values from 'environment' come last and take precedence.
             self.environment.splice(0..0, values);
             self.notes.push(format!(
                 "line {}: the values in {} are copied, as the container engine does not understand their \

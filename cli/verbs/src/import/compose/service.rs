@@ -1,4 +1,4 @@
-//! One service of a Compose file, as the options of a container.
+//! Translates a Compose service into container options.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -8,7 +8,7 @@ use super::{ENVIRONMENT, Fatal, Project, id};
 use crate::import::words::{Hash, split};
 use crate::import::yaml::Part;
 
-/// Settings with a value that `podman run` and `docker run` have as well.
+/// Single-valued settings that map to `podman run` and `docker run` options.
 const VALUES: [(&str, &str); 13] = [
     ("cpus", "cpus"),
     ("hostname", "hostname"),
@@ -24,10 +24,10 @@ const VALUES: [(&str, &str); 13] = [
     ("userns_mode", "userns"),
     ("working_dir", "workdir"),
 ];
-/// Those that are on or off.
+/// Boolean settings.
 const FLAGS: [(&str, &str); 3] =
     [("init", "init"), ("privileged", "privileged"), ("read_only", "read-only")];
-/// Those with any number of values.
+/// List-valued settings.
 const LISTS: [(&str, &str); 11] = [
     ("cap_add", "cap-add"),
     ("cap_drop", "cap-drop"),
@@ -42,50 +42,50 @@ const LISTS: [(&str, &str); 11] = [
     ("ulimits", "ulimit"),
 ];
 
-/// A container to be.
+/// A container to create.
 #[derive(Debug, Default)]
 pub(super) struct Service {
     pub(super) name: String,
     pub(super) image: String,
-    /// Its image is built from files beside the Compose file.
+    /// The image is built from local files.
     pub(super) is_built: bool,
     pub(super) command: String,
-    /// A file with what a shell is told to do, and its text.
+    /// Path and contents of a shell script.
     pub(super) script: Option<(String, String)>,
     pub(super) replicas: u32,
-    /// Words for `podman run`.
+    /// Arguments for `podman run`.
     pub(super) options: Vec<String>,
-    /// Another network than that of the project.
+    /// Overrides the project network.
     pub(super) network: Option<String>,
-    /// The names by which others reach it.
+    /// Network aliases.
     pub(super) aliases: Vec<String>,
-    /// Ports of the host and of the container, or ranges.
+    /// Host and container ports, or port ranges.
     pub(super) ports: Vec<(String, String)>,
     /// Sources, targets and options.
     pub(super) volumes: Vec<[String; 3]>,
-    /// Its variables, as lines of a file.
+    /// Lines of the env file.
     pub(super) environment: Vec<String>,
     pub(super) env_files: Vec<String>,
-    /// The services that it depends on.
+    /// Services that this one depends on.
     pub(super) needs: Vec<String>,
-    /// What else is different.
+    /// Warnings about other differences.
     pub(super) notes: Vec<String>,
 }
 
-/// Whether a word arrives as it is: the agents of containers pass on options unquoted. So wildcards are replaced
-/// by names of files, but none of these begins like an option.
+/// Whether an argument survives the container agents, which pass options unquoted. Wildcards are subject to
+/// globbing, but no file name starts like an option.
 fn arrives(word: &str) -> bool {
     let is_pattern = !word.starts_with('-') && word.contains(['*', '?', '[']);
     !word.is_empty() && !word.contains(char::is_whitespace) && !is_pattern
 }
 
-/// Whether a program runs the text after its option `-c`, or a file.
+/// Whether a program is a shell, which runs a `-c` argument or a file.
 fn is_shell(program: &str) -> bool {
     let name = program.rsplit('/').next().unwrap_or_default();
     ["sh", "bash", "ash", "dash"].contains(&name)
 }
 
-/// `NAME=VALUE` for each entry of a map, or the items of a list, each with its part.
+/// `NAME=VALUE` for each map entry, or the items of a list, each with its YAML node.
 pub(super) fn pairs(part: &Part) -> Vec<(String, &Part)> {
     if !part.is_map() {
         return part
@@ -113,7 +113,7 @@ fn texts(part: &Part) -> impl Iterator<Item = String> {
     part.items().iter().filter_map(Part::text).map(str::to_owned)
 }
 
-/// A command: a list, or a text with quotes. No shell reads it, so `#` and `;` are ordinary characters.
+/// Parses a command: a list, or a string with quotes. No shell is involved, so `#` and `;` are not special.
 fn command(part: &Part) -> anyhow::Result<Vec<String>> {
     match part.text() {
         Some(text) => split(text, Hash::Word).with_context(|| format!("line {}", part.line)),
@@ -121,7 +121,7 @@ fn command(part: &Part) -> anyhow::Result<Vec<String>> {
     }
 }
 
-/// How many containers a service asks for.
+/// Number of containers that a service requests.
 pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
     let given =
         service.get("deploy").and_then(|deploy| deploy.get("replicas")).or(service.get("scale"));
@@ -135,7 +135,7 @@ pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
 
 impl Service {
     /// # Errors
-    /// Why it cannot run as a part of the cluster.
+    /// If the service cannot run in a cluster.
     pub(super) fn read(project: &Project, name: &str, part: &Part) -> anyhow::Result<Service> {
         let text = |key: &str| part.get(key).and_then(Part::text).filter(|text| !text.is_empty());
         let image = text("image").context(
@@ -163,14 +163,14 @@ impl Service {
         Ok(service)
     }
 
-    /// Takes over its entrypoint and its command. Podman and Docker only take a program as the entrypoint, so
-    /// its arguments begin the command.
+    /// Imports the entrypoint and command. Podman and Docker accept only a program as the entrypoint, so its
+    /// arguments are prepended to the command.
     fn run(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
         let entrypoint =
             part.get("entrypoint").filter(|part| part.text().is_none() || !part.is_nothing());
         let mut words = entrypoint.map_or_else(|| Ok(Vec::new()), command)?;
         if entrypoint.is_some() && words.is_empty() {
-            // The image's own one is not to be used.
+            // Override the image's entrypoint.
             words.push(String::new());
         }
         words.extend(part.get("command").map_or_else(|| Ok(Vec::new()), command)?);
@@ -203,7 +203,8 @@ impl Service {
         Ok(())
     }
 
-    /// Reads one setting. What is not read here or in [`Service::read`], or is rejected, becomes a warning.
+    /// Reads one setting. Settings that are rejected, or not read here or in [`Service::read`], produce a
+    /// warning.
     fn setting(&mut self, project: &Project, key: &str, value: &Part) -> anyhow::Result<()> {
         let find = |table: &[(&'static str, &'static str)]| {
             table.iter().find(|(name, _)| *name == key).map(|(_, option)| *option)
@@ -242,7 +243,7 @@ impl Service {
             "depends_on" if value.is_map() => {
                 for (name, how) in value.entries() {
                     self.needs.push(name.clone());
-                    // The cluster orders the start, and restarts what depends on a service.
+                    // The cluster orders the starts and restarts dependent services.
                     how.get("condition")
                         .inspect(|condition| condition.expect(&["service_started"]));
                     ["required", "restart"]
@@ -261,7 +262,7 @@ impl Service {
             "network_mode" => {
                 self.network = value.text().filter(|mode| !mode.is_empty()).map(str::to_owned)
             }
-            // All services share one network, so their names do not matter.
+            // All services share one network, so network names do not matter.
             "networks" if !value.is_map() => texts(value).for_each(drop),
             "networks" => {
                 let aliases = value.entries().iter().filter_map(|(_, own)| own.get("aliases"));
@@ -292,9 +293,9 @@ impl Service {
             "restart" => value.expect(&["always", "unless-stopped", "on-failure"]),
             "pull_policy" => value.expect(&["missing", "if_not_present"]),
             "stdin_open" | "tty" => value.expect(&["false"]),
-            // It only documents ports.
+            // `expose` only documents ports.
             "expose" => value.accept(),
-            // There is nothing to lose.
+            // An empty setting can be ignored.
             _ if value.is_nothing() => value.accept(),
             _ => {}
         }
@@ -336,7 +337,7 @@ impl Service {
             |word: &str| word.split_once('-').is_some_and(|(a, b)| is_number(a) && is_number(b));
         let parts: Vec<&str> = text.split(':').collect();
         match parts[..] {
-            // Without a port of the host, Compose chooses any; clients of a cluster need to know it.
+            // Without a host port, Compose picks a random one; cluster clients need a fixed port.
             [port] if is_number(port) => self.ports.push((port.to_owned(), port.to_owned())),
             [port, inner] if is_number(port) && is_number(inner) => {
                 self.ports.push((port.to_owned(), inner.to_owned()));
@@ -393,7 +394,7 @@ impl Service {
         Ok(self.mount(source, target, options))
     }
 
-    /// A secret or config, which is a file in the container.
+    /// A secret or config, mounted as a file in the container.
     fn file(&mut self, project: &Project, kind: &str, part: &Part) -> anyhow::Result<bool> {
         let name = part.text().or_else(|| part.get("source")?.text()).unwrap_or_default();
         let Some(file) = project.files.get(&format!("{kind}.{name}")) else { return Ok(false) };
@@ -414,7 +415,7 @@ impl Service {
     }
 }
 
-/// A path of the Compose file without `.` and `..`.
+/// Resolves a path in the Compose file, removing `.` and `..`.
 pub(super) fn absolute(folder: &Path, path: &str) -> String {
     let mut out = PathBuf::new();
     let path = match path.strip_prefix("~/") {

@@ -9,12 +9,12 @@ use anyhow::{Context, bail, ensure};
 
 use crate::import::shell::leading_name;
 
-/// How deep `${…}` may be nested.
+/// Maximum nesting depth of `${…}`.
 const DEPTH_MAX: usize = 32;
-/// The most bytes that the values of variables and the files with variables may add to a project.
+/// Maximum bytes that variable values and env files may add to a project.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Values that a file with variables has defined so far.
+/// Values that an env file has defined so far.
 pub(super) type Values = BTreeMap<String, String>;
 
 /// The variables of a project.
@@ -22,7 +22,7 @@ pub(super) type Values = BTreeMap<String, String>;
 pub(super) struct Variables {
     pub(super) known: Values,
     spent: Cell<usize>,
-    /// Those without a value that have been warned about.
+    /// Unset variables that have already caused a warning.
     missing: RefCell<BTreeSet<String>>,
 }
 
@@ -46,8 +46,8 @@ impl Variables {
         Ok(())
     }
 
-    /// The text with its variables filled in; `own` has values for those that the project lacks. A variable without
-    /// a value is empty, and causes a warning about `place`.
+    /// Substitutes variables, with `own` as fallback for the project's. An unset variable is empty and causes
+    /// a warning about `place`.
     pub(super) fn interpolate(
         &self,
         place: &str,
@@ -97,7 +97,7 @@ impl<'a> Interpolation<'a> {
                     self.braced(depth + 1, is_used)?;
                     continue;
                 }
-                // The hash of a password has parts like '$2a', which are not variables.
+                // Password hashes contain sequences like '$2a', which are not variables.
                 '$' if !leading_name(self.rest).is_empty() => {
                     let name = self.name();
                     self.insert(name, is_used)?;
@@ -145,7 +145,7 @@ impl<'a> Interpolation<'a> {
         if self.eat('}') {
             return self.insert(name, is_used);
         }
-        // With a colon, an empty value counts as none.
+        // With a colon, an empty value counts as unset.
         let has_colon = self.eat(':');
         let is_set = self.value(name).is_some_and(|value| !has_colon || !value.is_empty());
         if self.eat('+') {

@@ -38,7 +38,7 @@ pub(super) fn location(found: &mut Found, words: &mut Words<'_>) -> anyhow::Resu
         return found.set_written(new, &words.pairs()?);
     }
     let mut count = 0;
-    // A constraint may have only one rule since Pacemaker 3. One constraint for each has the same effect.
+    // Since Pacemaker 3, a constraint may have only one rule. One constraint per rule is equivalent.
     while words.accept("rule") {
         count += 1;
         let new =
@@ -80,8 +80,8 @@ pub(super) fn ticket(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result
     resources(found, words, new, &["rsc"], "role")
 }
 
-/// The resources of a constraint and its options. As many plain resources as there are `names` become these
-/// attributes; anything else becomes sets. `suffix` is what follows a resource after a colon.
+/// Reads a constraint's resources and options. Exactly `names.len()` plain resources become these attributes;
+/// anything else becomes sets. `suffix` names the qualifier after a resource's colon.
 fn resources(
     found: &mut Found,
     words: &mut Words<'_>,
@@ -114,8 +114,8 @@ fn qualified<'a>(word: &'a str, suffix: &str) -> (&'a str, String) {
     (id, if suffix == "action" { qualifier.to_ascii_lowercase() } else { qualifier.to_owned() })
 }
 
-/// `a b ( c d ) [ e f ] g:promote`. Resources in parentheses are not sequential, and of those in square brackets one is
-/// enough. A new set also begins where the role or action changes.
+/// `a b ( c d ) [ e f ] g:promote`. Resources in parentheses are not sequential; in square brackets, only one
+/// is required. A new set also begins where the role or action changes.
 fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> anyhow::Result<()> {
     let tokens = words.iter().flat_map(|word| {
         let (open, rest) = word.split_at(usize::from(word.starts_with(['(', '['])));
@@ -181,8 +181,8 @@ fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> 
     Ok(())
 }
 
-/// `fencing_topology [TARGET DEVICES...]...`; devices without a target are for every node. Levels that the cluster has
-/// besides these are kept.
+/// `fencing_topology [TARGET DEVICES...]...`; devices without a target apply to every node. Other existing
+/// levels are kept.
 pub(super) fn topology(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
     let is_target = |word: &str| {
         word.ends_with(':') || word.starts_with("pattern:") || word.starts_with("attr:")

@@ -1,4 +1,4 @@
-//! Lists of name-value pairs: of resources, nodes, defaults and the cluster.
+//! Name-value lists for resources, nodes, defaults and the cluster.
 
 use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
@@ -12,8 +12,8 @@ pub(super) fn label<'a>(words: &mut Words<'a>) -> Option<&'a str> {
     words.take_if(|word| word.ends_with(':') && !is_pair(word)).map(|word| &word[..word.len() - 1])
 }
 
-/// Adds an element that refers to another of its kind, if the next word is `$id-ref=ID`. The id can also be that
-/// of the resource or constraint that has the other one.
+/// Adds a reference element if the next word is `$id-ref=ID`. ID may also name the resource or constraint
+/// that contains the referenced element.
 pub(super) fn reference(
     found: &mut Found,
     words: &mut Words<'_>,
@@ -56,7 +56,7 @@ pub(super) fn begins(words: &Words<'_>) -> bool {
 
 /// `node [ID:] NAME[:TYPE] [description=TEXT] [attributes ...] [utilization ...]`
 pub(super) fn node(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
-    // The id and the type are those in the old cluster. Here, they follow from the membership.
+    // The id and type belong to the old cluster. Here they are derived from the membership.
     let id = words.prefixed("$id=").or_else(|| words.ahead(1).and_then(|_| label(words)));
     let word = words.take("the name")?;
     let (name, kind) = word.split_once(':').unwrap_or((word, ""));

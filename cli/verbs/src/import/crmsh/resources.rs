@@ -28,7 +28,7 @@ pub(super) fn primitive(
     parts(found, words, element)
 }
 
-/// The description, lists and operations of a resource. The schema rejects those that its kind cannot have.
+/// Reads a resource's description, lists and operations. The schema rejects those invalid for its kind.
 fn parts(found: &mut Found, words: &mut Words<'_>, element: NodeId) -> anyhow::Result<()> {
     found.set(element, &[("description", words.prefixed("description=").unwrap_or_default())]);
     let mut next = if lists::begins(words) { Some("params") } else { None };
@@ -112,8 +112,8 @@ pub(super) fn container(
     Ok(())
 }
 
-/// crmsh makes the constraints of resources refer to the group or clone that they are put into. It deletes those
-/// between two of the members; here they stay as they are.
+/// crmsh redirects a resource's constraints to the group or clone that it is added to. It also deletes
+/// constraints between two members; the import keeps them.
 fn redirect(found: &mut Found, members: &[&str], outer: &str) {
     for member in members {
         let all: Vec<NodeId> = found.constraints_on(member).map(Node::id).collect();

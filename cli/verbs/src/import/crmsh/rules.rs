@@ -9,7 +9,7 @@ use crate::import::words::{Words, name_of, one_of, shown};
 
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
 
-/// A score such as `inf` as the CIB has it.
+/// Converts a score such as `inf` to CIB syntax.
 pub(super) fn score(word: &str) -> anyhow::Result<String> {
     let points = match &*word.strip_prefix(['-', '+']).unwrap_or(word).to_ascii_lowercase() {
         "inf" | "infinity" | "mandatory" => "INFINITY".to_owned(),

@@ -1,4 +1,4 @@
-//! Name-value pairs: of resources, of nodes and of the cluster.
+//! Name-value pairs of resources, nodes and the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use cli_operator::{node, property};
 use super::Found;
 use crate::import::words::name_of;
 
-/// What `crm` shows in place of a password.
+/// The placeholder that `crm` prints for a password.
 const HIDDEN: &str = "******";
 
 impl Found {
@@ -28,7 +28,7 @@ impl Found {
         self.fill(block, pairs)
     }
 
-    /// Sets name-value pairs in a block. Its other pairs stay.
+    /// Sets name-value pairs in a block, keeping its other pairs.
     pub(in crate::import) fn fill(
         &mut self,
         block: NodeId,
@@ -64,7 +64,7 @@ impl Found {
         self.fill(block, &set)
     }
 
-    /// The first block of this kind that always applies.
+    /// The first unconditional block of this kind.
     pub(in crate::import) fn plain_block(&self, parent: NodeId, kind: &str) -> Option<NodeId> {
         let mut blocks = self.doc.node(parent).children_named(kind);
         blocks
@@ -97,7 +97,7 @@ impl Found {
         self.update_block(block, pairs)
     }
 
-    /// The element of a node. Without a cluster, it gets the id that the file has for it, or its name.
+    /// Returns a node's element. Without a cluster, its id is taken from the file, or else from its name.
     pub(in crate::import) fn node(
         &mut self,
         name: &str,
@@ -138,8 +138,8 @@ impl Found {
         }
     }
 
-    /// Sets options of the cluster, except for those that it maintains itself. Returns the names of these, unless
-    /// the cluster has the same value.
+    /// Sets cluster options, skipping those that the cluster maintains itself. Returns the skipped names
+    /// whose values differ from the cluster's.
     pub(in crate::import) fn set_properties(&mut self, pairs: Vec<String>) -> Vec<String> {
         let (own, others): (Vec<String>, Vec<String>) =
             pairs.into_iter().partition(|text| OWN_OPTIONS.contains(&name_of(text)));
@@ -152,7 +152,7 @@ impl Found {
         own.iter().filter(|text| !is_set(text)).map(|text| name_of(text).to_owned()).collect()
     }
 
-    /// The CIB with the options of the cluster. Of several values for one, the last is in force.
+    /// The CIB with the cluster options applied. The last value of an option wins.
     pub(in crate::import) fn with_properties(&self) -> anyhow::Result<Doc> {
         let mut seen = BTreeSet::new();
         let mut last: Vec<String> = self
@@ -173,7 +173,7 @@ impl Found {
         }
     }
 
-    /// Replaces values that the file hides by those that the cluster has. Others are left out.
+    /// Replaces masked values with the cluster's current ones, or drops them if there are none.
     pub(super) fn uncover(&mut self, live: Option<&Doc>) {
         let hidden = self.doc.node(self.configuration).descendants().filter(|node| {
             node.name() == "nvpair" && node.attr("value") == Some(HIDDEN) && self.is_new(node.id())

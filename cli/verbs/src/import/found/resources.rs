@@ -36,7 +36,7 @@ pub(in crate::import) struct Parts {
 }
 
 impl Found {
-    /// The resource with this id, of the cluster or of an earlier statement.
+    /// Finds an existing or previously imported resource.
     pub(in crate::import) fn resource(&self, id: &str) -> anyhow::Result<Node<'_>> {
         let known = self.find(id).filter(|node| KINDS.contains(&node.name()));
         known.with_context(|| format!("the resource '{}' does not exist", shown(id)))
@@ -70,7 +70,7 @@ impl Found {
         operations.try_for_each(|(action, pairs)| self.operation(element, action, pairs).map(drop))
     }
 
-    /// The element for the operations of a resource.
+    /// The `operations` element of a resource.
     pub(in crate::import) fn operations(&mut self, resource: NodeId) -> NodeId {
         let known = self.doc.node(resource).child("operations").map(Node::id);
         known.unwrap_or_else(|| self.doc.append_element(resource, "operations"))
@@ -91,7 +91,7 @@ impl Found {
         self.set(op, &[("name", action), ("interval", interval)]);
         let (own, further): (Vec<String>, Vec<String>) =
             pairs.iter().cloned().partition(|text| OPERATION.contains(&name_of(text)));
-        // Other names are parameters for this operation only, which would hide a typo.
+        // Unknown names become operation parameters, which would hide a typo.
         for name in further.iter().map(|text| name_of(text)) {
             let hint = cli_tools::checks::hint(name, OPERATION.iter().copied());
             ensure!(hint.is_empty(), "an operation has no option '{name}'{hint}");
@@ -101,7 +101,7 @@ impl Found {
         Ok(op)
     }
 
-    /// Makes these resources the members of a group, clone or bundle. Other members that it has become top-level
+    /// Makes these resources the members of a group, clone or bundle. Any other members become top-level
     /// resources.
     pub(in crate::import) fn enclose(&mut self, outer: NodeId, ids: &[&str]) -> anyhow::Result<()> {
         let name = self.doc.node(outer).attr("id").unwrap_or_default().to_owned();

@@ -10,7 +10,7 @@ use crate::import::words::{Words, is_pair, name_of, shown, value_of};
 
 const ROLES: [&str; 6] = ["Started", "Stopped", "Promoted", "Unpromoted", "Master", "Slave"];
 const ACTIONS: [&str; 4] = ["start", "stop", "promote", "demote"];
-/// The first words of commands that show or delete constraints.
+/// Subcommands that show or delete constraints.
 const OTHER_VERBS: [&str; 5] = ["config", "show", "list", "delete", "remove"];
 
 pub(super) fn read(
@@ -33,7 +33,7 @@ pub(super) fn read(
     check(found, new, flags)
 }
 
-/// Adds an element with the id among its options, or one that is derived from `stem`.
+/// Adds an element, with the id from its options or one derived from `stem`.
 pub(super) fn define(
     found: &mut Found,
     parent: NodeId,
@@ -84,7 +84,7 @@ fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
     }
 }
 
-/// What two constraints of one kind have in common if pcs calls them duplicates. Their scores may differ.
+/// The key by which pcs detects duplicate constraints of one kind. Excludes the score.
 fn essence(constraint: Node<'_>) -> Vec<&str> {
     let attr = |name, default| constraint.attr(name).unwrap_or(default);
     let mut all: Vec<&str> = ["rsc", "rsc-pattern", "with-rsc", "first", "then", "ticket"]
@@ -157,8 +157,7 @@ fn location(found: &mut Found, words: &mut Words<'_>, flags: &Flags) -> anyhow::
     Ok(())
 }
 
-/// Adds a location constraint for a node. It replaces those with the same resource and node, and the one with
-/// its id.
+/// Adds a location constraint for a node, replacing any with the same resource and node, or the same id.
 fn preference(
     found: &mut Found,
     id: Option<&str>,
@@ -191,7 +190,7 @@ fn preference(
     Ok(new)
 }
 
-/// The words after `pcs constraint location RESOURCE rule`.
+/// Parses the arguments of `pcs constraint location RESOURCE rule`.
 fn rule(found: &mut Found, words: &mut Words<'_>, subject: (&str, &str)) -> anyhow::Result<NodeId> {
     const OF_CONSTRAINT: [&str; 2] = ["constraint-id", "resource-discovery"];
     const OF_RULE: [&str; 4] = ["id", "role", "score", "score-attribute"];
@@ -248,7 +247,7 @@ fn order(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
     Ok(new)
 }
 
-/// `[ROLE] RESOURCE`. A resource may be called like a role.
+/// `[ROLE] RESOURCE`. A resource may have the same name as a role.
 fn with_role<'a>(words: &mut Words<'a>) -> anyhow::Result<(&'a str, &'a str)> {
     let has_role =
         words.ahead(1).is_some_and(|next| next != "with" && !is_pair(next) && !is_score(next));

@@ -1,4 +1,4 @@
-//! The options of a pcs command, such as `--group`. They may stand anywhere among its words.
+//! Options of a pcs command, such as `--group`. They may appear anywhere on the command line.
 
 use anyhow::{bail, ensure};
 
@@ -9,7 +9,7 @@ const NEUTRAL: [&str; 5] = ["-f", "--agent-validation", "--debug", "--skip-offli
 /// Options that need a value.
 const WITH_VALUE: [&str; 4] = ["-f", "--group", "--before", "--after"];
 
-/// The options that no reader has consumed yet. As with words, a command that has any left is rejected.
+/// Options not yet consumed. As with words, leftover options cause the command to be rejected.
 #[derive(Default)]
 pub(super) struct Flags {
     left: Vec<(String, Option<String>)>,
@@ -20,7 +20,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// The options among the arguments of pcs, and the other words.
+    /// Splits pcs arguments into options and positional arguments.
     pub(super) fn separate(arguments: &[String]) -> (Flags, Vec<String>) {
         let (mut flags, mut words) = (Flags::default(), Vec::new());
         let mut arguments = arguments.iter();
@@ -32,7 +32,7 @@ impl Flags {
                     flags.future |= word == "--future";
                     continue;
                 }
-                // In pcs 0.9, the options of the clone follow these, as they follow the keyword today.
+                // In pcs 0.9, clone options follow these flags, as they now follow the keyword.
                 "--clone" | "--master" => {
                     words.push(word.clone());
                     continue;
@@ -42,7 +42,7 @@ impl Flags {
                     word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
                 }
                 word if word.starts_with("-f") => continue,
-                // Negative scores are words.
+                // Negative scores are positional arguments.
                 word if word.starts_with('-')
                     && word.len() == 2
                     && !word.ends_with(|c: char| c.is_ascii_digit()) =>

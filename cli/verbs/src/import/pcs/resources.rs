@@ -10,7 +10,7 @@ use crate::import::agents::{Agents, Operations};
 use crate::import::found::{Found, Parts, REFERENCES, members, role};
 use crate::import::words::{Words, is_pair, name_of, shown, value_of};
 
-/// The words that make a new resource a clone. Those with `master` or dashes are from pcs 0.9.
+/// Keywords that clone a new resource. `master` and the dashed forms are from pcs 0.9.
 const CLONES: [&str; 5] = ["clone", "promotable", "master", "--clone", "--master"];
 
 fn is_keyword(word: &str) -> bool {
@@ -36,7 +36,7 @@ fn extend(pairs: &mut Vec<String>, words: &mut Words<'_>) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// A clone to be.
+/// A clone to create.
 struct Cloning<'a> {
     /// One of [`CLONES`].
     kind: &'a str,
@@ -157,7 +157,7 @@ fn has_operation(found: &Found, resource: NodeId, action: &str, interval_ms: u32
         .any(|op| parse_interval_ms(op.attr("interval")) == interval_ms)
 }
 
-/// Adds the operations that the agent advises, for the actions that the command has not mentioned.
+/// Adds the agent's recommended operations for actions that the command did not specify.
 fn default_operations(
     found: &mut Found,
     resource: NodeId,
@@ -184,7 +184,7 @@ fn default_operations(
     let wanted: Operations =
         advised.iter().filter(|(action, _)| is_wanted(action)).cloned().collect();
     for (action, mut pairs) in wanted {
-        // Operations are told apart by their intervals, so pcs counts up to a free one.
+        // Operations are identified by interval, so pcs increments it until it is unique.
         let usual = if action == "monitor" { "60s" } else { "0s" };
         let advised_ms = parse_interval_ms(value_of(&pairs, "interval").or(Some(usual)));
         let mut free = (advised_ms..=u32::MAX).step_by(1000);
@@ -230,7 +230,7 @@ pub(super) fn update(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result
     found.update(resource, "instance_attributes", &parts.params)?;
     found.update(resource, "meta_attributes", &parts.meta)?;
     for (action, pairs) in &parts.operations {
-        // The first one with this action and role is replaced as a whole.
+        // Replace the first operation with this action and role entirely.
         let own = value_of(pairs, "role").map(role);
         let old =
             operations_of(found, resource, action).find(|op| op.attr("role").map(role) == own);
@@ -300,7 +300,7 @@ pub(super) fn set_enabled(
     Ok(())
 }
 
-/// Where in a group resources are put.
+/// Insertion position in a group.
 struct Position {
     neighbor: String,
     is_after: bool,
@@ -412,7 +412,7 @@ pub(super) fn clone_existing(
     Ok(())
 }
 
-/// pcs makes the constraints of a resource refer to its new clone, except for tickets and sets.
+/// pcs redirects a resource's constraints to its new clone, except for tickets and sets.
 fn redirect(found: &mut Found, inner: &str, clone: &str) {
     let all = found.constraints_on(inner).filter(|constraint| constraint.name() != "rsc_ticket");
     let places = all.flat_map(|constraint| REFERENCES.map(|name| (constraint, name)));
@@ -456,7 +456,7 @@ fn clone(found: &mut Found, inner: NodeId, cloning: Cloning<'_>) -> anyhow::Resu
     Ok(clone)
 }
 
-/// The words after `pcs resource bundle create ID`.
+/// Parses the arguments of `pcs resource bundle create ID`.
 pub(in crate::import) fn bundle(
     found: &mut Found,
     id: &str,

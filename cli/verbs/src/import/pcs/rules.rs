@@ -1,4 +1,4 @@
-//! Rules in commands of pcs. Their conditions have nearly the syntax of Systole's text form.
+//! Rules in pcs commands. The condition syntax is nearly that of Systole's text format.
 
 use anyhow::ensure;
 use cib_xml::{Node, NodeId};
@@ -29,8 +29,8 @@ pub(super) fn read(
     Ok(rule)
 }
 
-/// The words in parentheses, as [`entry::condition`] takes them. In pcs, a type is a word of its own, and `and` does
-/// not bind more tightly than `or`.
+/// Translates to the parenthesized tokens that [`entry::condition`] expects. In pcs, a type is a separate
+/// token, and `and` does not bind more tightly than `or`.
 fn translated(words: &[String]) -> Vec<String> {
     let tokens = words.iter().flat_map(|word| word.split_inclusive(['(', ')'])).flat_map(|part| {
         let at = part.strip_suffix(['(', ')']).map_or(part.len(), str::len);
@@ -62,7 +62,7 @@ fn translated(words: &[String]) -> Vec<String> {
     out
 }
 
-/// The innermost of several rules that contain nothing but each other.
+/// Strips wrapper rules that contain only a single nested rule.
 fn unwrapped(mut rule: Node<'_>) -> Node<'_> {
     while let Some(inner) = rule.child("rule").filter(|_| rule.children().count() == 1) {
         rule = inner;
@@ -70,7 +70,7 @@ fn unwrapped(mut rule: Node<'_>) -> Node<'_> {
     rule
 }
 
-/// Copies attributes and children, and gives these ids.
+/// Copies attributes and children, assigning ids to the children.
 fn copy(found: &mut Found, to: NodeId, from: Node<'_>) {
     from.attrs().for_each(|(name, value)| found.doc.set_attr(to, name, value));
     for child in from.children().map(unwrapped) {

@@ -21,10 +21,10 @@ use super::lines::{Line, id_at_end, words};
 use super::{attribute, attributes, each, rules, split};
 use crate::import::found::Found;
 
-/// Several resources in a constraint.
+/// A resource set.
 #[derive(Default)]
 struct Set {
-    /// `NAME=VALUE`, the id among them.
+    /// `NAME=VALUE`, including the id.
     attributes: Vec<String>,
     members: Vec<String>,
 }
@@ -92,8 +92,7 @@ fn location(found: &mut Found, line: &Line) -> anyhow::Result<()> {
     place(found, (kind, name), own, conditions)
 }
 
-/// Adds a location constraint for a node, or one for each rule: a constraint may have only one since
-/// Pacemaker 3.
+/// Adds a location constraint for a node, or one per rule: Pacemaker 3 allows only one rule per constraint.
 fn place(
     found: &mut Found,
     rsc: (&str, &str),
@@ -119,7 +118,7 @@ fn place(
     Ok(())
 }
 
-/// Refuses a location constraint for several resources.
+/// Rejects a location constraint on a resource set.
 pub(super) fn no_set() -> anyhow::Result<()> {
     bail!(
         "pcs does not show all of a location constraint for several resources; add it with 'systole \
@@ -169,7 +168,7 @@ fn relation(found: &mut Found, kind: &str, line: &Line) -> anyhow::Result<()> {
     element(found, section, kind, &own, &[]).map(drop)
 }
 
-/// The words before everything that is in brackets or `NAME=VALUE`, and that as attributes.
+/// Splits text into its leading words, and the bracketed or `NAME=VALUE` rest as attributes.
 fn head_and_attributes(text: &str) -> anyhow::Result<(String, Vec<String>)> {
     let (words, mut head, mut own) = (words(text)?, Vec::new(), Vec::new());
     for word in &words {
@@ -181,7 +180,7 @@ fn head_and_attributes(text: &str) -> anyhow::Result<(String, Vec<String>)> {
             continue;
         };
         match inner.split_once([':', '=']) {
-            // pcs also shows this if there is nothing about it in the CIB.
+            // pcs also prints this default if the CIB has no kind.
             Some(("kind", "Mandatory")) => {}
             Some(("Options", more)) => own.extend(attributes(more)?),
             Some((name, value)) => own.push(attribute(name, value.trim())),
@@ -192,7 +191,7 @@ fn head_and_attributes(text: &str) -> anyhow::Result<(String, Vec<String>)> {
     Ok((head.join(" "), own))
 }
 
-/// `set ID … NAME=VALUE (id:ID) set … setoptions NAME=VALUE (id:ID)`. The first of the result is the constraint
+/// `set ID … NAME=VALUE (id:ID) set … setoptions NAME=VALUE (id:ID)`. The first result is the constraint
 /// itself.
 fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
     let (mut sets, mut is_own) = (vec![Set::default()], false);
@@ -203,7 +202,7 @@ fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
             "setoptions" => is_own = true,
             word => {
                 let last = sets.len() - 1;
-                // The second id in a row is that of the constraint.
+                // The second consecutive id is the constraint's.
                 let has_id = sets[last].attributes.iter().any(|text| text.starts_with("id="));
                 let set = &mut sets[if is_own || has_id && !id.is_empty() { 0 } else { last }];
                 if !id.is_empty() {
@@ -219,7 +218,7 @@ fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
     Ok(sets)
 }
 
-/// `Set Constraint: ID` with `Resource Set: ID` below. The first of the result is the constraint itself.
+/// `Set Constraint: ID` with `Resource Set: ID` below. The first result is the constraint itself.
 fn sets_below(found: &mut Found, kind: &str, id: &str, line: &Line) -> anyhow::Result<Vec<Set>> {
     let new = |id: &str| Set { attributes: vec![format!("id={id}")], members: Vec::new() };
     let mut sets = vec![new(id)];
@@ -266,8 +265,7 @@ fn sets(found: &mut Found, kind: &str, sets: &[Set]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Adds an element with these attributes. If the id is not among them, it is made from the others and from the
-/// resources that will be in it.
+/// Adds an element with these attributes. A missing id is derived from them and from the element's resources.
 fn element(
     found: &mut Found,
     parent: NodeId,

@@ -1,27 +1,26 @@
-//! The structure of what pcs prints: indentation, words and quotation marks.
+//! Lexical structure of pcs output: indentation, words and quoting.
 
 use anyhow::{Context, ensure};
 use cli_operator::edit::pair;
 
-/// How deep lines may be nested. Without rules inside of rules, pcs needs eight levels.
+/// Maximum nesting depth. Without nested rules, pcs needs eight levels.
 const DEPTH_MAX: usize = 32;
-/// pcs indents what belongs to a line by one or two blanks, and the rest of a line that is wider than the
-/// terminal by at least four.
+/// pcs indents child lines by one or two spaces, and wrapped continuation lines by at least four.
 const REST: usize = 4;
-/// The narrowest terminal for which pcs breaks lines.
+/// Minimum terminal width at which pcs wraps lines.
 const WIDTH_MIN: usize = 40;
 
-/// A line, and those that belong to it.
+/// A line and its child lines.
 #[derive(Debug)]
 pub(super) struct Line {
-    /// From 1.
+    /// 1-based.
     pub(super) number: usize,
     indent: usize,
     pub(super) text: String,
     pub(super) inner: Vec<Line>,
 }
 
-/// The outermost lines. Values that may have lost a blank are named in the notes.
+/// Parses the top-level lines. Warns about values that may have lost a space.
 pub(super) fn lines(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<Line>> {
     let (mut open, mut outermost): (Vec<Line>, Vec<Line>) = (Vec::new(), Vec::new());
     for (number, line) in (1..).zip(text.lines()) {
@@ -42,7 +41,7 @@ pub(super) fn lines(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<L
     Ok(outermost)
 }
 
-/// Ends the lines to which nothing belongs that is indented like this.
+/// Closes the open lines that cannot be parents at this indentation.
 fn close(open: &mut Vec<Line>, outermost: &mut Vec<Line>, indent: usize) {
     while let Some(line) = open.pop_if(|line| line.indent >= indent) {
         open.last_mut().map_or(&mut *outermost, |outer| &mut outer.inner).push(line);
@@ -50,8 +49,8 @@ fn close(open: &mut Vec<Line>, outermost: &mut Vec<Line>, indent: usize) {
 }
 
 impl Line {
-    /// Adds the rest of a line that was wider than the terminal. pcs breaks them at blanks and after hyphens, and
-    /// elsewhere only in words that are longer than a line.
+    /// Appends a continuation line. pcs wraps at spaces and after hyphens, and splits only words longer than
+    /// a line.
     fn add_rest(&mut self, rest: &str, notes: &mut Vec<String>) {
         let last = self.text.rsplit(' ').next().unwrap_or_default();
         let next = rest.split(' ').next().unwrap_or_default();
@@ -86,13 +85,13 @@ impl Line {
     }
 }
 
-/// The text before an id, and the id: `(id:ID)`. pcs shows some of them on request only.
+/// Splits off a trailing `(id:ID)`. pcs prints some ids only on request.
 pub(super) fn id_at_end(text: &str) -> (&str, &str) {
     let found = text.strip_suffix(')').and_then(|text| text.rsplit_once("(id:"));
     found.map_or((text, ""), |(text, id)| (text.trim_end(), id.trim()))
 }
 
-/// All `NAME=VALUE` of a text that has nothing else but ids.
+/// All `NAME=VALUE` pairs of a text that otherwise contains only ids.
 pub(super) fn pairs(text: &str) -> anyhow::Result<Vec<String>> {
     let words = words(text)?.into_iter().filter(|word| !word.starts_with('('));
     let check = |word: String| {
@@ -102,7 +101,7 @@ pub(super) fn pairs(text: &str) -> anyhow::Result<Vec<String>> {
     words.map(check).collect()
 }
 
-/// Splits `WORD NAME=VALUE NAME="A VALUE" (WORDS)`. Values lose their quotation marks, brackets stay.
+/// Splits `WORD NAME=VALUE NAME="A VALUE" (WORDS)`. Unquotes values, keeps brackets.
 pub(super) fn words(text: &str) -> anyhow::Result<Vec<String>> {
     let (mut words, mut rest) = (Vec::new(), text.trim_start());
     while !rest.is_empty() {
@@ -121,13 +120,13 @@ fn first_word(text: &str) -> anyhow::Result<(String, &str)> {
     let (word, after) = text.split_at(text.find(' ').unwrap_or(text.len()));
     let Some((name, _)) = word.split_once('=') else { return Ok((word.to_owned(), after)) };
     let value = &text[name.len() + 1..];
-    // Others are quoted because the value itself has quotation marks.
+    // pcs quotes only values with a space or `=`; other quotes are part of the value.
     let end = end_of_quoted(value).filter(|end| value[1..*end].contains([' ', '=']));
     let Some(end) = end else { return Ok((word.to_owned(), after)) };
     Ok((format!("{name}={}", unquoted(name, &value[..=end])?), &value[end + 1..]))
 }
 
-/// A value that is the whole text.
+/// Parses the whole text as one value.
 pub(super) fn value(name: &str, text: &str) -> anyhow::Result<String> {
     match end_of_quoted(text) {
         Some(end) if end + 1 == text.len() && text.contains(' ') => unquoted(name, text),
@@ -135,7 +134,7 @@ pub(super) fn value(name: &str, text: &str) -> anyhow::Result<String> {
     }
 }
 
-/// Where the quotation mark is that ends a value.
+/// Position of a value's closing quote.
 fn end_of_quoted(value: &str) -> Option<usize> {
     let mark = value.chars().next().filter(|c| matches!(c, '"' | '\''))?;
     let ends_word = |at: &usize| value[at + 1..].is_empty() || value[at + 1..].starts_with(' ');
@@ -144,13 +143,13 @@ fn end_of_quoted(value: &str) -> Option<usize> {
     ends().find(|at| !value[..*at].ends_with('\\')).or_else(|| ends().last())
 }
 
-/// A value without the quotation marks around it.
+/// Removes the quotes around a value.
 fn unquoted(name: &str, value: &str) -> anyhow::Result<String> {
     let inner = &value[1..value.len() - 1];
     if value.starts_with('\'') {
         return Ok(inner.to_owned());
     }
-    // Until 0.10.13 and 0.11.2, pcs did not mark them.
+    // Until 0.10.13 and 0.11.2, pcs did not escape inner quotes.
     let is_bare = |(at, _): (usize, &str)| !inner[..at].ends_with('\\');
     ensure!(
         !inner.match_indices('"').any(is_bare),
@@ -160,7 +159,7 @@ fn unquoted(name: &str, value: &str) -> anyhow::Result<String> {
     Ok(inner.replace("\\\"", "\""))
 }
 
-/// The name of a quoted value at the end of a text that has no end yet.
+/// The name of an unterminated quoted value at the end of the text.
 fn incomplete(text: &str) -> Option<&str> {
     let mut rest = text;
     loop {

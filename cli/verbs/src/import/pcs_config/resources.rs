@@ -1,4 +1,4 @@
-//! Resources in the text of pcs, each with those in it.
+//! Resources and their children in pcs output.
 
 use anyhow::{Context, bail};
 use cli_tools::agents::Agent;
@@ -13,7 +13,7 @@ pub(super) fn read(found: &mut Found, line: &Line) -> anyhow::Result<()> {
     resource(found, line).map(drop)
 }
 
-/// Takes over `KIND: ID (ABOUT)` with everything in it. Returns the id.
+/// Imports `KIND: ID (ABOUT)` with its children. Returns the id.
 fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
     let (kind, text) = line.split();
     let (id, about) = match text.split_once(" (") {
@@ -72,8 +72,8 @@ fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
     Ok(id)
 }
 
-/// Operations with their attributes: `ACTION NAME=VALUE … (ID)` on the same line, or `ACTION: ID` below and the
-/// attributes in it.
+/// Operations with their attributes: inline as `ACTION NAME=VALUE … (ID)`, or `ACTION: ID` with nested
+/// attributes.
 fn operations(line: &Line) -> anyhow::Result<Vec<(String, Vec<String>)>> {
     let mut all: Vec<(String, Vec<String>)> = Vec::new();
     for word in words(line.split().1)? {
@@ -99,7 +99,7 @@ fn operations(line: &Line) -> anyhow::Result<Vec<(String, Vec<String>)>> {
     Ok(all)
 }
 
-/// A part of a bundle in the words of `pcs resource bundle create`.
+/// Translates a bundle section to `pcs resource bundle create` arguments.
 fn container_words(
     found: &mut Found,
     id: &str,

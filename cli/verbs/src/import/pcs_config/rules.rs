@@ -1,4 +1,4 @@
-//! Rules in the text of pcs: a line for each condition.
+//! Rules in pcs output: one line per condition.
 
 use anyhow::{bail, ensure};
 use cib_xml::{Node, NodeId};
@@ -57,14 +57,14 @@ fn condition(found: &mut Found, rule: NodeId, line: &Line) -> anyhow::Result<()>
     Ok(())
 }
 
-/// The words of a condition as [`entry::condition`] takes them.
+/// Translates a condition to the tokens that [`entry::condition`] expects.
 fn words(text: &str) -> anyhow::Result<Vec<String>> {
     let parts: Vec<&str> = text.splitn(3, ' ').collect();
     let words = match parts[..] {
         // The fields follow.
         [""] => vec!["date-spec"],
         [attribute, how, rest] if attribute != "date" && COMPARISONS.contains(&how) => {
-            // A type stands before the value.
+            // A type precedes the value.
             let (how, text) = match rest.split_once(' ').filter(|(kind, _)| TYPES.contains(kind)) {
                 Some((kind, text)) => (format!("{how}:{kind}"), text),
                 None => (how.to_owned(), rest),

@@ -1,5 +1,5 @@
-//! `tests/pcs` has a CIB, and what `pcs -f shop.xml --corosync_conf FILE config` prints about it. These texts are
-//! named after the version of pcs; `narrow` is for a terminal with 80 columns.
+//! `tests/pcs` contains a CIB and the corresponding output of `pcs -f shop.xml --corosync_conf FILE config`.
+//! The files are named after the pcs version; `narrow` is for an 80-column terminal.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn file(name: &str) -> String {
     fs::read_to_string(folder.join(name)).unwrap()
 }
 
-/// An element with all attributes and children, a line each. Their order counts only where it means something.
+/// Flattens an element to one line per attribute and child. Order is kept only where significant.
 fn lines(node: Node<'_>) -> Vec<String> {
     let mut attributes: Vec<String> = node.attrs().map(|(n, v)| format!("{n}={v}")).collect();
     attributes.sort();
@@ -31,7 +31,7 @@ fn lines(node: Node<'_>) -> Vec<String> {
     [format!("{} {}", node.name(), attributes.join(" "))].into_iter().chain(inner).collect()
 }
 
-/// What the text becomes as XML, and the notes about it.
+/// Imports the text; returns the XML and the warnings.
 fn xml(text: &str) -> (String, Vec<String>) {
     let found = read(text).unwrap();
     (found.with_properties().unwrap().root().to_xml(Style::Compact), found.notes)
@@ -46,7 +46,7 @@ fn gives(text: &str, parts: &[&str]) {
     }
 }
 
-/// What is said about a text of which nothing can be taken over.
+/// The error for a text from which nothing can be imported.
 #[track_caller]
 fn refused(text: &str) -> String {
     let (xml, notes) = xml(text);
@@ -87,7 +87,7 @@ fn the_text_becomes_the_cib_that_it_is_about() {
             ),
             "{quorum:?}"
         );
-        // Where pcs breaks a line, there may have been more than one blank.
+        // A line wrap may have replaced more than one space.
         let broken = if version.ends_with("narrow") { 2 } else { 0 };
         assert_eq!(others.len(), broken, "{others:?}");
     }

@@ -7,9 +7,9 @@ use anyhow::{Context, bail, ensure};
 use super::lexer::{Piece, Word};
 use crate::import::words::WORDS_MAX;
 
-/// The most bytes that all expansions of a script may produce.
+/// Maximum total bytes produced by a script's expansions.
 const BYTES_MAX: usize = 16 << 20;
-/// What a word or piece counts besides its text, so that empty ones are bounded too.
+/// Fixed cost per word or piece, so that empty ones are bounded too.
 const OVERHEAD: usize = 1;
 
 /// The variables whose values are known from the script itself.
@@ -22,7 +22,7 @@ pub(super) struct Variables {
 }
 
 impl Variables {
-    /// Fails once the expansions have produced too much.
+    /// Fails once the expansions exceed the size limit.
     pub(super) fn ensure_bounded(&self) -> anyhow::Result<()> {
         ensure!(
             self.produced <= BYTES_MAX,
@@ -51,12 +51,12 @@ impl Variables {
         Ok(text)
     }
 
-    /// A word that is not split: the value in an assignment, or a line of a here-document.
+    /// Expands without field splitting: for an assigned value or a here-document line.
     pub(super) fn text(&mut self, word: &[Piece]) -> anyhow::Result<String> {
         word.iter().map(|piece| self.value(piece)).collect()
     }
 
-    /// The arguments that these words become.
+    /// Expands words into arguments.
     pub(super) fn fields(&mut self, words: &[Word]) -> anyhow::Result<Vec<String>> {
         let mut fields = Vec::new();
         for word in words {

@@ -1,10 +1,10 @@
-//! Splits a shell script into simple commands, and these into words that are not expanded yet.
+//! Splits a shell script into simple commands and unexpanded words.
 
 use anyhow::{Context, bail, ensure};
 
-/// The most commands in a script, also after its loops are unrolled.
+/// Maximum number of commands in a script, including unrolled loops.
 pub(in crate::import) const COMMANDS_MAX: usize = 100_000;
-/// The most words and variables in a script.
+/// Maximum number of words and variables in a script.
 const PIECES_MAX: usize = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum Piece {
 
 pub(super) type Word = Vec<Piece>;
 
-/// The text of a word that has no quotes or expansions, as reserved words do.
+/// The text of a word without quotes or expansions, such as a reserved word.
 pub(super) fn bare(word: &[Piece]) -> Option<&str> {
     match word {
         [Piece::Bare(text)] => Some(text),
@@ -40,23 +40,23 @@ pub(super) enum Joint {
     Pipe,
 }
 
-/// A simple command. Reserved words are among its words; parentheses are commands of their own.
+/// A simple command. Its words include reserved words; parentheses are separate commands.
 #[derive(Debug, Default)]
 pub(super) struct Simple {
     pub(super) line: usize,
     pub(super) joint: Joint,
     pub(super) words: Vec<Word>,
-    /// The lines of its here-document.
+    /// Here-document lines.
     pub(super) input: Vec<(usize, Word)>,
-    /// Why it cannot be imported.
+    /// The reason why the command cannot be imported.
     pub(super) problem: Option<&'static str>,
-    /// In place of words: lines in another language, see [`commands`].
+    /// Replaces the words for lines in another syntax, see [`commands`].
     pub(super) verbatim: Option<String>,
 }
 
 /// A here-document that begins on the next line.
 struct Pending {
-    /// The index of its command.
+    /// Index of the owning command.
     command: usize,
     delimiter: String,
     expands: bool,
@@ -104,7 +104,7 @@ impl<'a> Lexer<'a> {
         self.rest.strip_prefix(text).map(|rest| self.rest = rest).is_some()
     }
 
-    /// Consumes the rest of the line and its end.
+    /// Consumes the rest of the line, including the newline.
     fn physical_line(&mut self) -> &'a str {
         let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
         (self.rest, self.line) = (rest, self.line + 1);
