@@ -1,5 +1,4 @@
-//! Nodes that are not members: since when, for how long the cluster waits for them, and what has decided
-//! that it does not.
+//! Node outages: when they began, the remaining grace period, and why the cluster stopped waiting.
 
 use anyhow::bail;
 use crm_api::{Info, Request, Response};
@@ -8,18 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, time};
 
-/// The story of an absence, as far as it is known.
+/// The known timeline of a node outage.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Away {
-    /// What has happened.
     #[serde(flatten)]
     pub story: Absence,
-    /// How much longer the cluster waits for the node.
+    /// Remaining grace period.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_ms: Option<u64>,
 }
 
-/// The latest absences, the last one at the end; none if the user may not know them.
+/// Recent outages, oldest first; empty if the user lacks permission.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -33,7 +31,7 @@ pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Away>> {
     }
 }
 
-/// The nodes that are away now.
+/// The nodes that are currently absent.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -50,13 +48,13 @@ impl Away {
         Away { story, left_ms }
     }
 
-    /// How much longer the cluster waits for the node, as a clause.
+    /// The remaining grace period, as a clause.
     pub fn patience(&self) -> Option<String> {
         let left_ms = self.left_ms?;
         Some(format!("the cluster waits {}.{} s more for it", left_ms / 1000, left_ms % 1000 / 100))
     }
 
-    /// Since when it is away, and what has happened since.
+    /// Describes when the outage began and the events since.
     pub fn since(&self) -> String {
         let mut parts = vec![format!("since {}", time(self.story.since_ms))];
         parts.extend(self.story.announced.then(|| "it was shut down".to_owned()));

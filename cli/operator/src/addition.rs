@@ -1,15 +1,15 @@
-//! Adding to the configuration in words, whatever it is.
+//! Adds an entry of any kind to the configuration.
 
 use cib_store::Operation;
 use cib_xml::Doc;
 
 use crate::{object, property};
 
-/// Adding an entry. Nodes exist already, and there is one set of options without a rule: what is said about them is
-/// set there.
+/// Builds the operation that adds an entry. Entries for nodes and for the unconditional option set update the
+/// existing element instead.
 ///
 /// # Errors
-/// If the entry is invalid, or there is one with its id already.
+/// If the entry is invalid or its id is taken.
 pub fn add(cib: &Doc, kind: &str, words: &[String]) -> anyhow::Result<Operation> {
     let has_rule = words.iter().any(|word| word == "rule");
     match (kind, words) {

@@ -1,4 +1,4 @@
-//! Warnings about a configuration, given when it is changed.
+//! Configuration warnings, shown when the configuration changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use text_base::Lookalike;
 
 use crate::model_of;
 
-/// Warnings and errors about a CIB, each a sentence. The same CIB gives the same list.
+/// Warnings and errors about a CIB, one sentence each. The result is deterministic.
 pub fn of(cib: &Doc) -> Vec<String> {
     let mut found: Vec<String> =
         cli_tools::verify(cib.clone()).into_iter().map(|(_, text)| text).collect();
@@ -27,7 +27,7 @@ pub fn new(before: &Doc, after: &Doc) -> Vec<String> {
     if found.is_empty() { found } else { added(&of(before), found) }
 }
 
-/// All resources that are not made of others.
+/// All primitive resources.
 pub fn primitives(model: &Model) -> Vec<&ResourceDef> {
     fn walk<'a>(defs: &'a [Arc<ResourceDef>], into: &mut Vec<&'a ResourceDef>) {
         for def in defs {
@@ -78,7 +78,7 @@ pub(crate) fn uncovered(cib: &Doc, model: &Model) -> Vec<String> {
         let is_listener = device.agent.as_deref().is_some_and(crm_fencer::hears_dumps);
         match (list, map) {
             _ if is_listener => false,
-            // Such a device is asked which nodes it can fence.
+            // The fencer queries such a device for its targets.
             (None, None) => true,
             (list, map) => list == Some(true) || map == Some(true),
         }
@@ -89,7 +89,7 @@ pub(crate) fn uncovered(cib: &Doc, model: &Model) -> Vec<String> {
     names.filter(|name| !devices.is_empty() && !devices.iter().any(|d| means(d, name))).collect()
 }
 
-/// Names and values with characters that the user is unlikely to have meant.
+/// Warns about names and values with probably unintended characters.
 fn pasted(cib: &Doc) -> Vec<String> {
     let warning = |pair: Node<'_>| {
         let (name, value) = (pair.attr("name")?, pair.attr("value").unwrap_or_default());
@@ -103,7 +103,7 @@ fn pasted(cib: &Doc) -> Vec<String> {
         };
         let owner = pair.parent()?.parent()?;
         let owner = owner.attr("uname").or(owner.attr("id")).unwrap_or(owner.name());
-        // The value is left out, as it may be a secret.
+        // Omit the value, which may be a secret.
         Some(format!("{name} of {owner} {problem}"))
     };
     let all = cib.root().child("configuration").into_iter().flat_map(Node::descendants);
@@ -124,7 +124,7 @@ fn longest_starts(model: &Model) -> BTreeMap<&str, i64> {
     longest
 }
 
-/// Start timeouts that are shorter than a start has already taken.
+/// Warns about start timeouts shorter than a recorded start.
 fn hasty_starts(model: &Model) -> Vec<String> {
     let default = value(&model.op_defaults.0, "timeout");
     let longest = longest_starts(model);

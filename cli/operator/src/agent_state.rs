@@ -1,6 +1,7 @@
-//! Keeps the state of resource agents when a configuration is applied, restored or reverted.
+//! Preserves resource agent state when a configuration is applied, restored or reverted.
 //!
-//! An old value could have a stale replica promoted. [`cli_tools::agent_state`] says what agents own.
+//! An old value could cause a stale replica to be promoted. [`cli_tools::agent_state`] defines what agents
+//! own.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use cli_tools::agent_state::{Item, Key, Kind, attach_in_place, items, marks, own
 
 use crate::edit::free_id;
 
-/// Gives everything in `wanted` that agents own the value that it has in `live`, or removes it if `live`
-/// lacks it. Returns a line for each change that was left out.
+/// Resets each agent-owned item in `wanted` to its value in `live`, or removes it if `live` lacks it. Returns
+/// one line per discarded change.
 pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
     marks::carry_over(wanted, live);
     let asked = wanted.clone();
@@ -45,7 +46,7 @@ fn loses_its_resource(item: &Item<'_>, wanted: &Doc) -> bool {
     ids.any(|id| sections.iter().flatten().all(|section| section.find_id(id).is_none()))
 }
 
-/// Removes an element, and its block if that is empty then and `live` does not have it.
+/// Removes an element, and also its block if that becomes empty and is not in `live`.
 fn remove(cib: &mut Doc, element: NodeId, live: &Doc) {
     let block = cib.node(element).parent().map(Node::id);
     cib.detach(element);
@@ -59,7 +60,7 @@ fn remove(cib: &mut Doc, element: NodeId, live: &Doc) {
     }
 }
 
-/// Copies an element of another CIB to the same place, with the node and block around it if they are missing.
+/// Copies an element from another CIB to the same location, creating the enclosing node and block if missing.
 fn insert(cib: &mut Doc, element: Node<'_>) {
     let ancestors: Vec<Node<'_>> =
         std::iter::successors(element.parent(), |n| n.parent()).collect();
@@ -79,7 +80,7 @@ fn insert(cib: &mut Doc, element: Node<'_>) {
     attach(cib, parent, copy, element);
 }
 
-/// Attaches a copy, with another id if the new configuration uses that of a block or pair otherwise.
+/// Attaches a copy, renaming it if the new configuration uses the block or pair id for something else.
 fn attach(cib: &mut Doc, parent: NodeId, element: NodeId, original: Node<'_>) {
     let node = cib.node(element);
     let has_free_id = node.name() != "node" && !node.name().starts_with("rsc_");

@@ -1,4 +1,4 @@
-//! The agents on this machine, and what they say about themselves.
+//! Locally installed agents and their metadata.
 
 use anyhow::{Context, anyhow, bail};
 use cib_xml::{Doc, Kind, Node};
@@ -9,54 +9,44 @@ use serde::Serialize;
 /// An agent's metadata.
 #[derive(Clone, Debug, Serialize)]
 pub struct Described {
-    /// Its full name.
+    /// Fully qualified name.
     pub agent: String,
-    /// Its version.
     pub version: Option<String>,
-    /// What it is, in a few words.
+    /// Short description.
     pub summary: String,
-    /// What it does.
+    /// Long description.
     pub description: String,
-    /// Its parameters.
     pub parameters: Vec<Parameter>,
-    /// The operations that it supports.
     pub actions: Vec<Action>,
 }
 
-/// A parameter of an agent.
 #[derive(Clone, Debug, Serialize)]
 pub struct Parameter {
-    /// Its name.
     pub name: String,
-    /// Whether it has to be set.
     pub required: bool,
-    /// The type of its value, in the agent's words.
+    /// Value type, as declared by the agent.
     pub r#type: String,
-    /// The value that applies unless it is set.
     pub default: Option<String>,
     /// The accepted values, if the agent restricts them.
     pub values: Vec<String>,
-    /// What it means, in a few words.
+    /// Short description.
     pub summary: String,
-    /// What it means.
+    /// Long description.
     pub description: String,
 }
 
-/// An operation that an agent supports, with the options that it suggests.
+/// A supported operation, with the agent's recommended options.
 #[derive(Clone, Debug, Serialize)]
 pub struct Action {
-    /// Its name.
     pub name: String,
-    /// How long it may take.
     pub timeout: Option<String>,
-    /// How often it is to be repeated.
     pub interval: Option<String>,
-    /// The role of the resource that it is for.
+    /// The resource role that the operation applies to.
     pub role: Option<String>,
 }
 
 impl Parameter {
-    /// Its type, its default and the like.
+    /// Summary of type, default and similar properties.
     pub fn notes(&self) -> String {
         let mut notes = vec![self.r#type.clone()];
         notes.extend(self.required.then(|| "required".to_owned()));
@@ -67,17 +57,16 @@ impl Parameter {
         notes.join("; ")
     }
 
-    /// What it means.
+    /// The parameter's description.
     pub fn about(&self) -> &str {
         if self.description.is_empty() { &self.summary } else { &self.description }
     }
 }
 
-/// The names of the installed agents of a class or provider; all but those of systemd and init if none
-/// is named.
+/// Names of the installed agents of a class or provider; by default, all except systemd and init services.
 ///
 /// # Errors
-/// If there is no such class, or no agent of it.
+/// If the class does not exist or has no agents.
 pub fn names(spec: Option<&str>) -> anyhow::Result<Vec<String>> {
     let found = match spec {
         None => agents::all(),
@@ -95,11 +84,11 @@ pub fn names(spec: Option<&str>) -> anyhow::Result<Vec<String>> {
     Ok(found.iter().map(ToString::to_string).collect())
 }
 
-/// Parses an agent's name: CLASS:PROVIDER:NAME, CLASS:NAME, or the name alone of an OCF agent of
-/// provider `heartbeat`.
+/// Parses an agent name: CLASS:PROVIDER:NAME, CLASS:NAME, or the bare name of an OCF agent of provider
+/// `heartbeat`.
 ///
 /// # Errors
-/// If it is none of these.
+/// If the name has none of these forms.
 pub fn named(word: &str) -> anyhow::Result<Agent> {
     let parts: Vec<&str> = word.split(':').collect();
     let (class, provider, name) = match parts[..] {
@@ -118,10 +107,10 @@ pub fn named(word: &str) -> anyhow::Result<Agent> {
     })
 }
 
-/// The installed agent of this name.
+/// Looks up an installed agent by name.
 ///
 /// # Errors
-/// If it is not a valid name, or there is no such agent; the error names a similar one.
+/// If the name is invalid or the agent is not installed; the error suggests a similar name.
 pub fn installed(word: &str) -> anyhow::Result<Agent> {
     let agent = named(word)?;
     if agent.is_installed() {
@@ -134,18 +123,18 @@ pub fn installed(word: &str) -> anyhow::Result<Agent> {
     bail!("the agent {agent} is not installed on this node; {remedy}")
 }
 
-/// Asks an agent for its metadata.
+/// Queries an agent's metadata.
 ///
 /// # Errors
-/// If it has none, or that cannot be read.
+/// If the metadata is missing or unreadable.
 pub fn describe(agent: &Agent) -> anyhow::Result<Described> {
     described(agent, &agent.any_metadata().map_err(|reason| anyhow!(reason))?)
 }
 
-/// Reads an agent's metadata.
+/// Parses an agent's metadata.
 ///
 /// # Errors
-/// If it is not XML.
+/// If `text` is not valid XML.
 pub fn described(agent: &Agent, text: &str) -> anyhow::Result<Described> {
     let root = text.find("<resource-agent").unwrap_or(0);
     let doc = Doc::parse(&text[root..])
@@ -179,7 +168,7 @@ pub fn described(agent: &Agent, text: &str) -> anyhow::Result<Described> {
     Ok(Described {
         agent: agent.to_string(),
         version: owned(root, "version"),
-        // Fence agents have it as an attribute.
+        // Fence agents put the summary in an attribute.
         summary: match root.attr("shortdesc") {
             Some(text) => text.to_owned(),
             None => words_of(root, "shortdesc").join(" "),
@@ -190,7 +179,7 @@ pub fn described(agent: &Agent, text: &str) -> anyhow::Result<Described> {
     })
 }
 
-/// The words of a child's text, which agents break and indent as they like.
+/// Splits a child's text into words, since agents wrap and indent it arbitrarily.
 fn words_of(node: Node<'_>, child: &str) -> Vec<String> {
     let parts = node.child(child).into_iter().flat_map(|child| child.all_children());
     let texts = parts.filter(|part| part.kind() == Kind::Text).map(|part| part.text());

@@ -16,7 +16,7 @@ use crate::{Cluster, advice};
 
 const PRIORITY_DELAY: &str = "priority-fencing-delay";
 
-/// What is wrong, the worst first. Without `conf`, the addresses of the nodes are not known.
+/// Returns the findings, most severe first. Without `conf`, node addresses are unknown.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -28,7 +28,7 @@ pub fn audit(cluster: &mut Cluster, conf: Option<&Config>) -> anyhow::Result<Vec
     Ok(found)
 }
 
-/// What does not work at the moment, whatever the configuration says.
+/// Reports fencing that currently fails, regardless of the configuration.
 fn failing(readiness: &Readiness) -> Option<Finding> {
     let (severity, what) = match readiness.state {
         Ready::No => (Severity::Error, "cannot be fenced at the moment"),
@@ -49,7 +49,7 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
 /// Reads a `corosync.conf`.
 ///
 /// # Errors
-/// If it cannot be read, or is invalid.
+/// If the file is unreadable or invalid.
 pub fn read_conf(path: &Path) -> anyhow::Result<Config> {
     let text = text_files::read(path)?;
     Ok(membership_conf::parse_named(&path.display().to_string(), &text)?)
@@ -65,7 +65,7 @@ fn found(cib: Doc, conf: Option<&Config>) -> Vec<Finding> {
     crm_fencer::audit(&config, &agents, &site(&model, conf))
 }
 
-/// What a fence agent says about itself, if it is installed here.
+/// A fence agent's metadata, if it is installed locally.
 fn metadata(name: &str) -> Option<FenceAgent> {
     let agent = Agent { class: "stonith".to_owned(), provider: None, name: name.to_owned() };
     FenceAgent::from_metadata(&agent.metadata().ok()?)

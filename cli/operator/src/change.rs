@@ -1,4 +1,4 @@
-//! What a change of the configuration does.
+//! Previews the effects of a configuration change.
 
 use anyhow::{Context as _, bail};
 use cib_store::{Context, ErrorKind, Operation, StoreError, Version, Who, unconfirmed};
@@ -16,21 +16,21 @@ use crate::model_of;
 pub const OWN_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
 
-/// What a change does.
+/// The predicted effects of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preview {
-    /// The changes of the configuration, a line each; none if it stays as it is.
+    /// Configuration changes, one per line; empty if there are none.
     pub changes: Vec<String>,
-    /// What the cluster does about it.
+    /// The resulting cluster actions.
     pub effects: Vec<String>,
-    /// Problems that it introduces and that do not prevent it.
+    /// Non-fatal problems that the change introduces.
     pub warnings: Vec<String>,
 }
 
 /// The CIB after an operation.
 ///
 /// # Errors
-/// Why it is not possible.
+/// If the operation cannot be applied.
 pub fn after(before: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
     let who = Who { user: "root".to_owned(), ..Who::default() };
     let mut after = before.clone();
@@ -38,10 +38,10 @@ pub fn after(before: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
     Ok(after)
 }
 
-/// What leads from `before` to `after`.
+/// Previews the change from `before` to `after`.
 ///
 /// # Errors
-/// If `after` is invalid, or something in it would fail or have no effect.
+/// If `after` is invalid, or part of it would fail or have no effect.
 pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result<Preview> {
     let changes = differences(before, after);
     if changes.is_empty() {
@@ -55,7 +55,7 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     Ok(Preview { changes, effects: effects(after), warnings: advice::new(before, after) })
 }
 
-/// What is different in `after`, a line each; the version is not.
+/// The differences in `after`, one per line, excluding the version.
 pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
     let mut after = after.clone();
     Version::of(before).write(&mut after);
@@ -63,11 +63,12 @@ pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
     patch.as_ref().map_or_else(Vec::new, words)
 }
 
-/// The operation, to be refused if the CIB has changed since `before`, even if only in its status.
+/// Makes the operation conditional: it is rejected if the CIB, including its status, has changed since
+/// `before`.
 pub fn only_after(before: &Doc, operation: Operation) -> Operation {
     let Version { admin_epoch, epoch, num_updates } = Version::of(before);
     let next = epoch + 1;
-    // A patchset without changes, which fits one version only.
+    // An empty patchset that applies to exactly one version.
     let xml = format!(
         "<diff format=\"2\"><version><source admin_epoch=\"{admin_epoch}\" epoch=\"{epoch}\" \
          num_updates=\"{num_updates}\"/><target admin_epoch=\"{admin_epoch}\" epoch=\"{next}\" \
@@ -81,18 +82,18 @@ pub fn only_after(before: &Doc, operation: Operation) -> Operation {
     Operation::Transaction(steps)
 }
 
-/// Whether a change was refused because it was made for another version, as [`only_after`] wants it.
+/// Whether the error is a version conflict from [`only_after`].
 pub fn is_outdated(error: &anyhow::Error) -> bool {
     let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
     code == Some(ErrorKind::OldData.exit_code())
 }
 
-/// Where a CIB violates its schema.
+/// A CIB's schema violations.
 pub fn schema_problems(doc: &Doc) -> Vec<String> {
     cib_schema::validate(doc).iter().map(ToString::to_string).collect()
 }
 
-/// The CIB as it is once `file` is applied to it.
+/// The CIB that results from applying `file`.
 ///
 /// # Errors
 /// If the file has no configuration.
@@ -122,7 +123,7 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
     Ok(doc)
 }
 
-/// Whether a change waits for its confirmation is not up to the file, which may be older.
+/// Keeps the live state of a change that awaits confirmation; the file may be older.
 fn keep_unconfirmed(doc: &mut Doc, live: &Doc, new: NodeId) {
     let old = doc.node(new).children().find(|element| unconfirmed::is_holder(*element));
     let (old, next) = (old.map(Node::id), old.and_then(Node::next_sibling).map(Node::id));
@@ -156,7 +157,7 @@ fn keep_own_options(doc: &mut Doc, live: &Doc, new: NodeId) {
                 copy
             }
         };
-        // They stand where the cluster puts them: before all others.
+        // Insert them first, as the cluster does.
         let first = doc.node(into).children().next().map(Node::id);
         for pair in pairs {
             let copy = doc.copy_detached(pair);
@@ -165,7 +166,7 @@ fn keep_own_options(doc: &mut Doc, live: &Doc, new: NodeId) {
     }
 }
 
-/// What the cluster does once the CIB is `after`.
+/// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
     let (model, now) = model_of(after.clone());
     let plan = schedule_model(model, now, PlanFlags::to_carry_out(), 0);

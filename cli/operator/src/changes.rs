@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use cib_model::{HIDDEN, is_secret_name};
 use cib_xml::{Doc, Node};
 
-/// The changes of a patchset, a line each.
+/// The changes of a patchset, one per line.
 pub fn words(patch: &Doc) -> Vec<String> {
     patch.root().children_named("change").filter_map(line).collect()
 }
 
-/// As [`words`], with the content of what came and went, and with former values: `reverse` is the
-/// patchset that leads back.
+/// Like [`words`], with the content of added and removed elements, and old values. `reverse` is the inverse
+/// patchset.
 pub fn details(patch: &Doc, reverse: &Doc) -> Vec<String> {
     let (former, removed) = (former(reverse), removed(reverse));
     let mut lines = Vec::new();
@@ -35,21 +35,22 @@ pub fn details(patch: &Doc, reverse: &Doc) -> Vec<String> {
     lines
 }
 
-/// The changes of one kind in a patchset, last first: in a map, the first one of a path counts.
+/// A patchset's changes of one kind, reversed so that the first change per path wins when collected into a
+/// map.
 fn changes_of<'a>(patch: &'a Doc, operation: &str) -> impl Iterator<Item = Node<'a>> + use<'a> {
     let all = patch.root().children_named("change");
     let all: Vec<Node<'a>> = all.filter(|c| c.attr("operation") == Some(operation)).collect();
     all.into_iter().rev()
 }
 
-/// The elements whose attributes the patchset changes, as it leaves them, by path.
+/// The elements that the patchset modifies, in their resulting state, by path.
 fn former(reverse: &Doc) -> BTreeMap<&str, Node<'_>> {
     changes_of(reverse, "modify")
         .filter_map(|c| Some((c.attr("path")?, c.child("change-result")?.children().next()?)))
         .collect()
 }
 
-/// What the patchset creates, by path.
+/// The elements that the patchset creates, by path.
 fn removed(reverse: &Doc) -> BTreeMap<String, Node<'_>> {
     let created = changes_of(reverse, "create").filter_map(|change| {
         let element = change.children().next()?;
@@ -63,7 +64,7 @@ fn short(path: &str) -> &str {
     path.strip_prefix("/cib/configuration/").unwrap_or(path)
 }
 
-/// One change of a patchset; none for what says nothing.
+/// Describes one change; `None` if there is nothing to report.
 fn line(change: Node<'_>) -> Option<String> {
     let path = short(change.attr("path").unwrap_or_default());
     Some(match change.attr("operation")? {
@@ -110,7 +111,7 @@ fn describe(element: Node<'_>) -> String {
     }
 }
 
-/// The attributes of an element and what is in it, indented.
+/// An element's attributes and children, indented.
 fn content(element: Node<'_>, depth: usize, lines: &mut Vec<String>) {
     let indent = "  ".repeat(depth);
     let own = element.attrs().filter(|(name, _)| *name != "id");

@@ -1,4 +1,4 @@
-//! The connection to a cluster, and what is asked most.
+//! The cluster connection and common queries.
 
 mod file;
 mod roles;
@@ -13,10 +13,10 @@ use crm_api::{Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::Readiness;
 use crm_ipc::{Client, Error};
 
-/// A connection to the daemon of a node, or a CIB in a file in place of a cluster.
+/// A connection to a node's daemon, or a CIB file in place of a cluster.
 pub struct Cluster {
     source: Source,
-    /// Why requests that change something are refused, if they are.
+    /// If set, write requests are rejected with this reason.
     frozen: Option<&'static str>,
 }
 
@@ -26,12 +26,11 @@ enum Source {
 }
 
 impl Cluster {
-    /// Uses this connection.
     pub fn over(client: Client) -> Cluster {
         Cluster { source: Source::Daemon(client), frozen: None }
     }
 
-    /// Uses a CIB in a file. What needs a running cluster is refused.
+    /// Uses a CIB file. Requests that need a running cluster are rejected.
     pub fn in_file(file: FileCib) -> Cluster {
         Cluster { source: Source::File(Box::new(file)), frozen: None }
     }
@@ -41,10 +40,10 @@ impl Cluster {
         matches!(self.source, Source::Daemon(_))
     }
 
-    /// Refuses what makes no sense for a file.
+    /// Requires a running cluster.
     ///
     /// # Errors
-    /// If this is one.
+    /// If the target is a CIB file.
     pub fn ensure_live(&self) -> anyhow::Result<()> {
         match self.is_live() {
             true => Ok(()),
@@ -52,15 +51,15 @@ impl Cluster {
         }
     }
 
-    /// Refuses everything from now on that would change something, for this reason.
+    /// Rejects all further write requests with this reason.
     pub fn freeze(&mut self, reason: &'static str) {
         self.frozen = Some(reason);
     }
 
-    /// Asks and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
-    /// A [`crm_ipc::Error`] if the daemon does not answer, or refuses the request.
+    /// A [`crm_ipc::Error`] if the daemon does not respond, or rejects the request.
     pub fn ask(&mut self, mut request: Request) -> anyhow::Result<Response> {
         if let Request::Cib { operation, .. } = &mut request
             && let Some(renamed) = roles::with_former_names(operation)
@@ -81,7 +80,7 @@ impl Cluster {
         }
     }
 
-    /// The answer, or `None` if the user may not know it, or nobody does.
+    /// Sends a request; `None` if the user lacks permission or the information is unavailable.
     ///
     /// # Errors
     /// As [`Cluster::ask`].
@@ -134,7 +133,7 @@ impl Cluster {
         }
     }
 
-    /// Whether each member can be fenced by the others; nothing if that is not verified.
+    /// Whether each member can be fenced by the others; empty if this is not verified.
     ///
     /// # Errors
     /// As [`Cluster::ask`].
@@ -145,7 +144,7 @@ impl Cluster {
         }
     }
 
-    /// The whole CIB, as far as the user may see it.
+    /// The whole CIB, filtered by the user's permissions.
     ///
     /// # Errors
     /// As [`Cluster::ask`].
@@ -153,7 +152,7 @@ impl Cluster {
         self.query(Operation::query_all())
     }
 
-    /// The outermost element of the CIB alone: its version, and who has changed it last.
+    /// The CIB root element only, with the version and last author.
     ///
     /// # Errors
     /// As [`Cluster::ask`].
@@ -169,7 +168,7 @@ impl Cluster {
     }
 }
 
-/// Whether a request leaves everything as it is.
+/// Whether a request is read-only.
 fn only_reads(request: &Request) -> bool {
     match request {
         Request::Cib { operation, .. } => operation.is_query(),

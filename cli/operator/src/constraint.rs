@@ -7,7 +7,7 @@ use cib_xml::{Doc, Node, quoted};
 use crate::edit::{self, free_id};
 use crate::resource::find;
 
-/// An order of two resources.
+/// An order constraint between two resources.
 #[derive(Clone, Copy, Debug)]
 pub struct Order<'a> {
     /// The resource to act on first.
@@ -16,7 +16,7 @@ pub struct Order<'a> {
     pub first_action: &'a str,
     /// The resource to act on afterwards.
     pub then: &'a str,
-    /// The same for this one.
+    /// The action of `then`.
     pub then_action: &'a str,
     /// `Mandatory`, `Optional` or `Serialize`.
     pub kind: &'a str,
@@ -24,16 +24,16 @@ pub struct Order<'a> {
     pub symmetrical: bool,
 }
 
-/// Resources that are kept together, or apart.
+/// A colocation constraint.
 #[derive(Clone, Copy, Debug)]
 pub struct Colocation<'a> {
     /// The dependent resource.
     pub rsc: &'a str,
-    /// Its role, if it matters.
+    /// Role of `rsc`, if restricted.
     pub role: Option<&'a str>,
     /// The resource to place it with.
     pub with_rsc: &'a str,
-    /// The role of that one, if it matters.
+    /// Role of `with_rsc`, if restricted.
     pub with_role: Option<&'a str>,
     /// A number, `INFINITY` or `-INFINITY`.
     pub score: &'a str,
@@ -48,10 +48,10 @@ fn element(name: &str, attributes: &[(&str, &str)]) -> Doc {
     doc
 }
 
-/// The id for a new constraint: `stem`, with a number if something else has that id.
+/// The id for a new constraint: `stem`, with a numeric suffix if that id is taken.
 ///
 /// If a constraint with such an id has the same values for the attributes in `key`, its id is returned, so
-/// that repeating a command is refused instead of adding a duplicate.
+/// that a repeated command is rejected instead of adding a duplicate.
 pub fn default_id(cib: &Doc, stem: &str, key: &[(&str, Option<&str>)]) -> String {
     let is_derived = |id: &&str| {
         let number = id.strip_prefix(stem).and_then(|rest| rest.strip_prefix('-'));
@@ -63,10 +63,10 @@ pub fn default_id(cib: &Doc, stem: &str, key: &[(&str, Option<&str>)]) -> String
     existing.map_or_else(|| free_id(cib, stem), str::to_owned)
 }
 
-/// Adding a constraint, with `id` in place of its default id.
+/// Builds the operation that adds a constraint; `id` overrides its default id.
 ///
 /// # Errors
-/// If something has that id already.
+/// If the id is taken.
 pub fn create(cib: &Doc, mut constraint: Doc, id: Option<&str>) -> anyhow::Result<Operation> {
     if let Some(id) = id {
         constraint.set_attr(constraint.root_id(), "id", id);
@@ -78,10 +78,10 @@ pub fn create(cib: &Doc, mut constraint: Doc, id: Option<&str>) -> anyhow::Resul
     Ok(edit::create("constraints", &constraint))
 }
 
-/// Refuses an invalid score.
+/// Validates a score.
 ///
 /// # Errors
-/// If it is none.
+/// If `score` is neither an integer nor `INFINITY`.
 pub fn check_score(score: &str) -> anyhow::Result<()> {
     let word = score.trim_start_matches(['-', '+']);
     if word == "INFINITY" || word.parse::<u32>().is_ok() {
@@ -90,7 +90,7 @@ pub fn check_score(score: &str) -> anyhow::Result<()> {
     bail!("'{score}' is not a valid score; use a whole number, INFINITY or -INFINITY")
 }
 
-/// A preference of a resource for a node.
+/// Builds a location constraint.
 ///
 /// # Errors
 /// If there is no such resource, or the score is invalid.
@@ -103,10 +103,10 @@ pub fn location(cib: &Doc, rsc: &str, node: &str, score: &str) -> anyhow::Result
     Ok(element("rsc_location", &attributes))
 }
 
-/// An order of two resources.
+/// Builds an order constraint.
 ///
 /// # Errors
-/// If one of them does not exist.
+/// If either resource does not exist.
 pub fn order(cib: &Doc, order: &Order<'_>) -> anyhow::Result<Doc> {
     find(cib, order.first)?;
     find(cib, order.then)?;
@@ -124,10 +124,10 @@ pub fn order(cib: &Doc, order: &Order<'_>) -> anyhow::Result<Doc> {
     Ok(element("rsc_order", &attributes))
 }
 
-/// Keeping resources together, or apart.
+/// Builds a colocation constraint.
 ///
 /// # Errors
-/// If one of them does not exist, or the score is invalid.
+/// If either resource does not exist, or the score is invalid.
 pub fn colocation(cib: &Doc, colocation: &Colocation<'_>) -> anyhow::Result<Doc> {
     find(cib, colocation.rsc)?;
     find(cib, colocation.with_rsc)?;
@@ -151,10 +151,10 @@ pub fn colocation(cib: &Doc, colocation: &Colocation<'_>) -> anyhow::Result<Doc>
     Ok(element("rsc_colocation", &attributes))
 }
 
-/// Deleting a constraint.
+/// Builds the operation that deletes a constraint.
 ///
 /// # Errors
-/// If there is none with this id.
+/// If no constraint has this id.
 pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     let xpath = format!("/cib/configuration/constraints/*[@id={}]", quoted(id));
     edit::delete(cib, &xpath, &format!("constraint '{id}'; see 'systole constraint list'"))

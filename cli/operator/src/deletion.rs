@@ -1,8 +1,8 @@
 //! Stops resources before a change deletes them.
 //!
-//! The cluster stops deleted resources too, but by then their orders and notifications are gone with their
-//! definitions, and agents such as PAF cannot read their own configuration. A stop that fails for these reasons
-//! gets the node fenced.
+//! The cluster also stops deleted resources, but by then their order constraints and notifications are gone,
+//! and agents such as PAF cannot read their own configuration. A stop that fails for these reasons causes the
+//! node to be fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -23,15 +23,15 @@ use crate::edit::{KINDS, refusal};
 use crate::status::view_of;
 use crate::{Cluster, node};
 
-/// How long the stops may take. They end by themselves after that, even if the command has been killed.
+/// Timeout for the stops. The stop requests expire after it, even if the command is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
-/// The longest time between two checks whether the resources have stopped.
+/// Maximum interval between checks for whether the resources have stopped.
 const POLL: Duration = Duration::from_millis(500);
 
-/// As [`disruption::change`], after stopping what the change deletes. A forced change stops nothing first.
+/// Like [`disruption::change`], but first stops the resources to be deleted, unless the change is forced.
 ///
 /// # Errors
-/// Also those of [`Stops::prepare`].
+/// Also any error from [`Stops::prepare`].
 pub fn change(
     cluster: &mut Cluster,
     cib: Doc,
@@ -43,7 +43,7 @@ pub fn change(
     }
     with_stops(cluster, |cluster, stops| {
         let operation = plan(&cib)?;
-        // If the change is not possible, the cluster says why.
+        // If the change is invalid, the cluster reports the error.
         if let Ok(next) = after(&cib, &operation)
             && stops.prepare(cluster, &cib, &next)?
         {
@@ -56,10 +56,10 @@ pub fn change(
     })
 }
 
-/// Runs `work`, and then ends its stops: resources that it has not deleted start again.
+/// Runs `work`, then withdraws its stop requests: resources that were not deleted start again.
 ///
 /// # Errors
-/// Those of `work`.
+/// Any error from `work`.
 pub fn with_stops<T>(
     cluster: &mut Cluster,
     work: impl FnOnce(&mut Cluster, &mut Stops) -> anyhow::Result<T>,
@@ -67,7 +67,7 @@ pub fn with_stops<T>(
     let mut stops = Stops(BTreeSet::new());
     let result = work(cluster, &mut stops);
     if !stops.0.is_empty() {
-        // They expire if this fails, and the result of the work matters more.
+        // Ignore failure: the requests expire anyway, and the result of `work` takes priority.
         let _ = cluster.ask(Request::UpdateAttributes(updates(&stops.0, &Change::Delete)));
     }
     result
@@ -77,10 +77,10 @@ pub fn with_stops<T>(
 pub struct Stops(BTreeSet<String>);
 
 impl Stops {
-    /// Stops the resources of [`stopped_first`] and waits for them. Returns whether there were any.
+    /// Stops the resources from [`stopped_first`] and waits for them. Returns whether there were any.
     ///
     /// # Errors
-    /// If they do not stop in time, if stopping them interrupts what must go on, or if the change deletes a resource
+    /// On timeout, if stopping them violates a hold or disruption limit, or if the change deletes a resource
     /// that cannot be stopped.
     pub fn prepare(
         &mut self,
@@ -105,7 +105,7 @@ impl Stops {
             let stopping = self::after(before, &recorded).map_err(crate::edit::refused)?;
             disruption::ensure_none(before, &stopping)?;
         }
-        // A user who may not write node attributes deletes as cibadmin does.
+        // Without permission to write node attributes, delete directly, as cibadmin does.
         if cluster.ask_if_allowed(Request::UpdateAttributes(updates))?.is_none() {
             return Ok(false);
         }
@@ -116,8 +116,8 @@ impl Stops {
     }
 }
 
-/// The top-level resources that are stopped before the change is made: active ones that it deletes, if they consist
-/// of several parts, are promotable, have notifications, or are ordered among each other.
+/// The top-level resources to stop before the change: active ones being deleted that have several members,
+/// are promotable, use notifications, or are ordered relative to each other.
 pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     let deleted = deleted(before, after);
     if deleted.is_empty() {
@@ -126,7 +126,7 @@ pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     needing_stop(before, &view_of(before.clone()), &deleted)
 }
 
-/// The warning of a preview about [`stopped_first`].
+/// The preview warning about [`stopped_first`].
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
     let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
     (!ids.is_empty()).then(|| {
@@ -143,7 +143,7 @@ fn parts(resource: Node<'_>) -> impl Iterator<Item = &str> {
     resource.descendants().filter(|part| KINDS.contains(&part.name())).filter_map(|p| p.attr("id"))
 }
 
-/// The top-level resources of which nothing is left. Members of a dissolved group or clone keep running.
+/// Top-level resources that are deleted entirely. Members of a dissolved group or clone keep running.
 fn deleted<'a>(before: &'a Doc, after: &Doc) -> Vec<Node<'a>> {
     let section = |cib: &'a Doc| cib_model::section(cib.root(), "resources");
     let kept = cib_model::section(after.root(), "resources");
@@ -164,7 +164,7 @@ fn instances<'a>(view: &'a Overview, id: &str) -> Vec<&'a RscView> {
     found
 }
 
-/// Whether the cluster runs a part of the resource, and may stop it.
+/// Whether any part of the resource is running and the cluster may stop it.
 fn is_running(view: &Overview, id: &str) -> bool {
     instances(view, id).iter().any(|rsc| rsc.managed && !rsc.nodes.is_empty())
 }
@@ -197,7 +197,7 @@ fn needing_stop(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> BTreeSet<St
     ids
 }
 
-/// A deleted resource has no `on-fail=block`: its failed stop would get the node fenced.
+/// A deleted resource loses `on-fail=block`, so a failed stop would cause fencing.
 fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow::Result<()> {
     if !cib_model::cluster_options(cib.root(), Date::now().time()).flag("fencing-enabled") {
         return Ok(());
@@ -232,7 +232,7 @@ fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::
             );
             return Err(refusal(exit::TIMEOUT, reason));
         }
-        // The daemon may answer at once that it is busy.
+        // The daemon may immediately reply that it is busy.
         std::thread::sleep(POLL / 10);
     }
 }

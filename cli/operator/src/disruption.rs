@@ -1,6 +1,6 @@
-//! Has planned changes wait until they interrupt nothing that must go on, or refuses them.
+//! Delays or rejects planned changes that would violate a hold or disruption limit.
 //!
-//! What speaks against a change is decided in [`crm_scheduler::disruption`].
+//! Violations are determined by [`crm_scheduler::disruption`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,31 +17,31 @@ use crate::change::{after, is_outdated, only_after};
 use crate::edit::refusal;
 use crate::{Cluster, node};
 
-/// The time between two attempts.
+/// Retry interval.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often a change is judged again because the CIB has changed meanwhile.
+/// Maximum number of retries after a concurrent CIB change.
 const TRIES_MAX: u32 = 10;
 
-/// What a change does if something speaks against it.
+/// The policy for a disruptive change.
 #[derive(Clone, Copy)]
 pub enum Consent {
-    /// It is made anyway.
+    /// Apply the change anyway.
     Forced,
-    /// It waits if that can help.
+    /// Wait if the objections may clear.
     Awaited {
-        /// For how long at most.
+        /// Maximum time to wait.
         patience: Duration,
-        /// Gets what it waits for.
+        /// Receives the reasons for waiting.
         tell: fn(&str),
     },
 }
 
 impl Consent {
-    /// It is refused at once.
+    /// Reject immediately.
     pub const NOW: Consent = Consent::Awaited { patience: Duration::ZERO, tell: |_| {} };
 }
 
-/// What speaks against the change from `before` to `after`.
+/// Objections to the change from `before` to `after`.
 pub fn objections(before: &Doc, after: &Doc) -> Vec<Objection> {
     if !is_guarded(before) {
         return Vec::new();
@@ -51,15 +51,16 @@ pub fn objections(before: &Doc, after: &Doc) -> Vec<Objection> {
     disruption::objections(&model(before), &model(after), now)
 }
 
-/// Whether changes have to be judged. Who sees only a part of the CIB, and so no version, cannot do that.
+/// Whether changes must be checked. Not possible for a user who sees only part of the CIB, and thus no
+/// version.
 fn is_guarded(cib: &Doc) -> bool {
     cib.root().attr("epoch").is_some() && disruption::is_guarded(cib)
 }
 
-/// Refuses the change from `before` to `after` if anything speaks against it.
+/// Rejects the change from `before` to `after` if there are objections.
 ///
 /// # Errors
-/// What that is.
+/// Lists the objections.
 pub fn ensure_none(before: &Doc, after: &Doc) -> anyhow::Result<()> {
     let found = objections(before, after);
     if found.is_empty() { Ok(()) } else { Err(refused(&listed(&found))) }
@@ -74,14 +75,14 @@ fn refused(reasons: &str) -> anyhow::Error {
     refusal(exit::UNSAFE, format!("nothing was changed: {reasons}; {remedy}"))
 }
 
-/// Changes the CIB as `plan` derives it from the present one, unless something speaks against it. `cib` is what the
-/// caller has just read. Returns the CIB that the change was derived from.
+/// Applies the operation that `plan` derives from the current CIB, unless there are objections. `cib` is the
+/// caller's latest read. Returns the CIB that the change was based on.
 ///
-/// Changes that are made at the same moment could interrupt more than each of them alone. So this one is judged
-/// again if the CIB has changed meanwhile. If that goes on, it is made by the last judgement.
+/// Concurrent changes could together be more disruptive than each alone, so the check is repeated if the CIB
+/// has changed in between. After too many conflicts, the change is applied on the basis of the last check.
 ///
 /// # Errors
-/// What speaks against it, or why the change is not possible.
+/// If there are objections, or the change is invalid.
 pub fn change(
     cluster: &mut Cluster,
     mut cib: Doc,
@@ -90,7 +91,7 @@ pub fn change(
 ) -> anyhow::Result<Doc> {
     let (patience, tell) = match consent {
         Consent::Awaited { patience, tell } if cluster.is_live() => (patience, tell),
-        // Nothing is interrupted by a change of a file.
+        // Changing a CIB file disrupts nothing.
         _ => {
             let operation = plan(&cib)?;
             return make(cluster, operation, None).map(|()| cib);
@@ -101,7 +102,7 @@ pub fn change(
         let operation = plan(&cib)?;
         let next = if is_guarded(&cib) { after(&cib, &operation).ok() } else { None };
         let Some(next) = next else {
-            // If it is not possible, the cluster says why.
+            // If the change is invalid, the cluster reports the error.
             return make(cluster, operation, None).map(|()| cib);
         };
         let found = objections(&cib, &next);
@@ -126,7 +127,7 @@ pub fn change(
     }
 }
 
-/// Changes the CIB; only if it is still `before`, if that is given.
+/// Applies the operation; if `before` is given, only if the CIB is unchanged since.
 fn make(cluster: &mut Cluster, operation: Operation, before: Option<&Doc>) -> anyhow::Result<()> {
     if matches!(&operation, Operation::Transaction(steps) if steps.is_empty()) {
         return Ok(()); // there is nothing to change
@@ -138,12 +139,12 @@ fn make(cluster: &mut Cluster, operation: Operation, before: Option<&Doc>) -> an
     cluster.ask(Request::Cib { operation, force: false }).map(drop)
 }
 
-/// Refuses to have a node leave the cluster, by default the one that answers, if something speaks against it.
+/// Checks that a node (default: the connected one) may leave the cluster.
 ///
 /// # Errors
-/// What that is.
+/// Lists the objections.
 pub fn ensure_may_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<()> {
-    // Whatever is wrong with what is known of the cluster, a node may leave it.
+    // A node may always leave if the cluster state cannot be read.
     let Some(cib) = cluster.cib().ok().filter(is_guarded) else { return Ok(()) };
     let Ok(info) = cluster.info() else { return Ok(()) };
     let node = node.unwrap_or(&info.name);

@@ -1,6 +1,6 @@
-//! Drills: a node is really fenced at a time that suits, to see that it works.
+//! Fencing drills: fences a node at a planned time to verify that fencing works.
 //!
-//! The result is a permanent attribute of the node, so all nodes know it, and it survives restarts.
+//! The result is stored as a permanent node attribute, so it is replicated and survives restarts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,29 +23,27 @@ use crate::{Cluster, edit, model_of};
 /// The attribute with the result of a node's last drill: date and time in UTC, `passed` or `failed`, and details.
 const ATTRIBUTE: &str = "fence-drill";
 const DAY_S: i64 = 86_400;
-/// After how many days a drill is overdue, unless somebody says so.
+/// Default number of days after which a drill is overdue.
 pub const EVERY_DAYS: u32 = 90;
-/// How long a node may take to hand over its resources, and to return, unless somebody says so.
+/// Default timeout for a node to hand over its resources, and to rejoin.
 pub const PATIENCE: Duration = Duration::from_secs(900);
-/// Time between two looks at the cluster.
+/// Poll interval.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often in a row the cluster must have nothing left to do.
+/// Number of consecutive polls in which the cluster must be idle.
 const IDLE: u32 = 5;
 
 /// The last drill of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Last {
-    /// The node.
     pub node: String,
-    /// When it was, in seconds since the epoch.
+    /// Time of the drill, in seconds since the epoch.
     pub at_s: Option<i64>,
-    /// `passed` or `failed`, with details; `None` if there was none.
+    /// `passed` or `failed`, with details; `None` if there was no drill.
     pub result: Option<String>,
-    /// Whether it is time for another one.
     pub overdue: bool,
 }
 
-/// The last drill of each node. Another one is overdue `every` days after one that has passed.
+/// The last drill of each node. The next is overdue `every` days after a passed one.
 pub fn last(cib: &Doc, every: u32) -> Vec<Last> {
     let now = Date::now().epoch();
     let nodes = cib_model::section(cib.root(), "nodes");
@@ -58,7 +56,7 @@ pub fn last(cib: &Doc, every: u32) -> Vec<Last> {
     last.collect()
 }
 
-/// What the attribute says about the last drill. Somebody may have written something else there.
+/// Parses the drill attribute, which may hold arbitrary user-written text.
 fn recorded(node: &str, text: Option<&str>, now: i64, every: u32) -> Last {
     let known = text.and_then(|text| {
         let end = [" passed", " failed"].into_iter().filter_map(|word| text.find(word)).min()?;
@@ -73,38 +71,38 @@ fn recorded(node: &str, text: Option<&str>, now: i64, every: u32) -> Last {
     }
 }
 
-/// What is told during a drill.
+/// A progress message during a drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Said<'a> {
-    /// What is done next.
+    /// The next step.
     Step(&'a str),
-    /// Something that has failed, and on which nothing depends.
+    /// A non-fatal failure.
     Warning(&'a str),
 }
 
-/// How long a drill took that has passed.
+/// Timings of a passed drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// Until the fence was confirmed.
+    /// Time until the fence was confirmed.
     pub fenced: Duration,
-    /// From then on, until the node was back.
+    /// Time from then until the node rejoined.
     pub back: Duration,
 }
 
-/// Refuses a drill that would do harm, or cannot succeed.
+/// Checks the preconditions of a drill.
 ///
 /// # Errors
-/// The reason.
+/// If the drill would do harm or cannot succeed.
 pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
     let seen = look(cluster)?;
     check_as_seen(cluster, node, &seen)
 }
 
-/// Moves all resources off a node, fences it, and waits until it is back. Handing over its resources and
-/// returning may take `patience` each.
+/// Drains a node, fences it, and waits until it rejoins. Draining and rejoining each time out after
+/// `patience`.
 ///
 /// # Errors
-/// Why the drill has failed, and what has become of the node.
+/// If the drill fails; the error includes the node's resulting state.
 pub fn carry_out(
     cluster: &mut Cluster,
     node: &str,
@@ -115,14 +113,14 @@ pub fn carry_out(
     Drill { cluster, node, patience, consent, tell: &mut tell }.run()
 }
 
-/// The cluster at some moment.
+/// A snapshot of the cluster state.
 struct Seen {
     model: Arc<Model>,
     view: Overview,
 }
 
 impl Seen {
-    /// Resources that are active somewhere. Fence devices can be used even if they are not.
+    /// Active resources, excluding fence devices, which are usable even when stopped.
     fn services(&self) -> BTreeSet<String> {
         let is_active = |rsc: &&RscView| rsc.children.is_empty() && !rsc.nodes.is_empty();
         let active = self.view.resources.iter().filter(is_active);
@@ -191,7 +189,7 @@ impl Drill<'_> {
                 node::set(cib, &info, node, "standby", "on")
             })?;
         }
-        // Much may have happened since the first check.
+        // The state may have changed since the first check.
         let handed_over = self.hand_over(&before);
         if let Err(error) = handed_over.and_then(|seen| check_as_seen(self.cluster, node, &seen)) {
             self.end_standby(was_standby)?;
@@ -220,7 +218,7 @@ impl Drill<'_> {
         Ok(passed)
     }
 
-    /// Waits until the node runs nothing, everything that ran runs elsewhere, and nothing is under way.
+    /// Waits until the node is empty, all its resources run elsewhere, and no action is in flight.
     fn hand_over(&mut self, before: &Seen) -> anyhow::Result<Seen> {
         let (since, mut idle) = (Instant::now(), 0);
         loop {
@@ -243,7 +241,7 @@ impl Drill<'_> {
         }
     }
 
-    /// Fences the node and waits until it is back.
+    /// Fences the node and waits until it rejoins.
     fn fence(&mut self) -> anyhow::Result<Passed> {
         let node = self.node.to_owned();
         let before = self.cluster.membership()?.ring;
@@ -260,7 +258,7 @@ impl Drill<'_> {
         self.say(&format!("The fence device has confirmed it. Waiting for {node} to return"));
         let since = Instant::now();
         loop {
-            // As long as the ring is the same, the others have yet to notice that the node is off.
+            // An unchanged ring means that the other nodes have not yet noticed the node's loss.
             let ring = self.cluster.membership()?;
             let returned = ring.ring != before && ring.members.iter().any(|m| m.1 == node);
             let is_online = |seen: &Seen| {
@@ -305,7 +303,7 @@ impl Drill<'_> {
             .with_context(|| format!("{node} is still in standby: 'systole node unstandby {node}'"))
     }
 
-    /// Nothing depends on it, so a failure is only reported.
+    /// Records the result. A failure is non-fatal and only reported.
     fn record(&mut self, result: &str) {
         let value = format!("{} {result}", Date::now().utc().text(true));
         if let Err(error) = self.set(ATTRIBUTE, &value) {

@@ -1,4 +1,4 @@
-//! Helpers to build changes of the CIB.
+//! Helpers for building CIB changes.
 
 use anyhow::{anyhow, bail};
 use cib_model::{HIDDEN, is_secret_name};
@@ -12,15 +12,15 @@ use crate::change::after;
 
 pub use cli_tools::checks::KINDS;
 
-/// How many of the existing names an error lists.
+/// Maximum number of existing names listed in an error.
 const NAMES_MAX: usize = 30;
 
-/// An error for something that does not exist, with the exit status that says so.
+/// A not-found error, with the matching exit status.
 pub fn no_such(reason: impl Into<String>) -> anyhow::Error {
     refusal(exit::NOSUCH, reason)
 }
 
-/// An error for a name that nothing has; `known` are those that there are.
+/// An error for an unknown name; `known` lists the existing names.
 pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
     let hint = hint(name, known.iter().copied());
     let remedy = match known {
@@ -40,15 +40,15 @@ pub fn refusal(code: i32, reason: impl Into<String>) -> anyhow::Error {
     crm_ipc::Error::Failed { code, reason: reason.into() }.into()
 }
 
-/// What a store says about a change that is not possible, with its exit status.
+/// Converts a store error, keeping its exit status.
 pub fn refused(error: StoreError) -> anyhow::Error {
     refusal(error.exit_code(), error.to_string())
 }
 
-/// The operation that makes the changes of `edit` to a CIB, whatever its version is by then.
+/// Builds a version-independent operation from the changes that `edit` makes to a CIB.
 ///
 /// # Errors
-/// Those of `edit`.
+/// Any error from `edit`.
 pub fn change(
     cib: &Doc,
     edit: impl FnOnce(&mut Doc) -> anyhow::Result<()>,
@@ -58,7 +58,7 @@ pub fn change(
     Ok(difference(cib, &after))
 }
 
-/// The operation that leads from `before` to `after`, whatever the version is by then.
+/// A version-independent operation that turns `before` into `after`.
 pub fn difference(before: &Doc, after: &Doc) -> Operation {
     let Some(mut patchset) = patch::make(before, after, Positions::Ignore) else {
         return Operation::Transaction(Vec::new());
@@ -69,10 +69,10 @@ pub fn difference(before: &Doc, after: &Doc) -> Operation {
     Operation::Patch { xml: patchset.root().to_xml(Style::Compact) }
 }
 
-/// Several changes as a single one, each planned with those before it made.
+/// Combines several changes into one; each is planned on the result of the previous ones.
 ///
 /// # Errors
-/// If one of them is not possible.
+/// If any change is invalid.
 pub fn each<T>(
     cib: &Doc,
     items: &[T],
@@ -90,16 +90,16 @@ pub fn each<T>(
     Ok(Operation::Transaction(steps))
 }
 
-/// Adding `element` to a section; refused if its id is taken.
+/// An operation that adds `element` to a section; it fails if the id is taken.
 pub fn create(section: &str, element: &Doc) -> Operation {
     let target = Target::Section(section.to_owned());
     Operation::Create { target, xml: element.root().to_xml(Style::Compact) }
 }
 
-/// Removing what the expression finds.
+/// An operation that deletes the matches of `xpath`.
 ///
 /// # Errors
-/// If that is nothing: there is no `what`.
+/// If nothing matches; `what` names the missing object.
 pub fn delete(cib: &Doc, xpath: &str, what: &str) -> anyhow::Result<Operation> {
     let found = cib.xpath(xpath).map_err(|e| anyhow!("{e}"))?;
     if found.is_empty() {
@@ -108,7 +108,7 @@ pub fn delete(cib: &Doc, xpath: &str, what: &str) -> anyhow::Result<Operation> {
     Ok(Operation::DeleteAll { xpath: xpath.to_owned() })
 }
 
-/// Merging `element` into a section, as an operation.
+/// An operation that merges `element` into a section.
 pub fn merge(section: &str, element: &Doc) -> Operation {
     Operation::Modify {
         target: Target::Section(section.to_owned()),
@@ -118,10 +118,10 @@ pub fn merge(section: &str, element: &Doc) -> Operation {
     }
 }
 
-/// A name and a value, written `name=value`.
+/// Parses `name=value`.
 ///
 /// # Errors
-/// If it is not written like that.
+/// If `text` does not have that form.
 pub fn pair(text: &str) -> anyhow::Result<(&str, &str)> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name, value)),
@@ -129,10 +129,10 @@ pub fn pair(text: &str) -> anyhow::Result<(&str, &str)> {
     }
 }
 
-/// Adds a block of name-value pairs under `parent`, ids made from `prefix`.
+/// Adds a block of name-value pairs under `parent`, with ids derived from `prefix`.
 ///
 /// # Errors
-/// If one of them is not a `name=value` pair.
+/// If an item is not a `name=value` pair.
 pub fn add_pairs(
     doc: &mut Doc,
     parent: NodeId,
@@ -148,10 +148,10 @@ pub fn add_pairs(
     fill(doc, element, pairs)
 }
 
-/// Adds name-value pairs to a block, ids made from its own.
+/// Adds name-value pairs to a block, with ids derived from the block's.
 ///
 /// # Errors
-/// If one of them is not a `name=value` pair.
+/// If an item is not a `name=value` pair.
 pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()> {
     let set = doc.node(block).attr("id").unwrap_or_default().to_owned();
     for text in pairs {
@@ -164,15 +164,15 @@ pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()
     Ok(())
 }
 
-/// `text` with what an XML id cannot hold replaced.
+/// Replaces characters that are invalid in an XML id.
 pub fn xml_id(text: &str) -> String {
     text.chars().map(|c| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '.' }).collect()
 }
 
-/// An id that nothing in the CIB has, made from `stem`.
+/// An unused id derived from `stem`.
 pub fn free_id(cib: &Doc, stem: &str) -> String {
     let mut names = std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}-{n}")));
-    // There is always another number.
+    // The range is unbounded, so a free id exists.
     names.find(|name| cib.root().find_id(name).is_none()).unwrap_or_default()
 }
 

@@ -1,8 +1,8 @@
-//! Entries: elements of the configuration in words, such as
-//! `primitive vip ocf:systole:vip ip=10.0.0.1 op monitor interval=2s`.
+//! Entries: the text form of configuration elements, such as `primitive vip ocf:systole:vip ip=10.0.0.1 op
+//! monitor interval=2s`.
 //!
-//! An entry begins with its kind. What may follow is a table (`shape.rs`), by which words are read as
-//! well as written. Verbs take the same words, and [`crate::text`] is made of entries.
+//! An entry begins with its kind. A table (`shape.rs`) defines the rest of the grammar, for both parsing and
+//! printing. Verbs accept the same syntax, and [`crate::text`] consists of entries.
 
 mod build;
 mod ids;
@@ -24,30 +24,30 @@ pub(crate) use ids::{ids_in, with_ids};
 pub(crate) use merge::{add, remove, update};
 pub use show::agent;
 
-/// An entry as it was read. The elements inside it have no ids yet.
+/// A parsed entry. Nested elements have no ids yet.
 pub(crate) struct Entry {
-    /// The section of the configuration that it belongs to.
+    /// The configuration section that the entry belongs to.
     pub(crate) section: &'static str,
-    /// The element, without the resources in it.
+    /// The element, without its child resources.
     pub(crate) element: Doc,
-    /// The ids of those.
+    /// Ids of the child resources.
     pub(crate) members: Vec<String>,
 }
 
-/// The section of a kind of entry, and the name of its element.
+/// The section and element name for a kind of entry.
 pub(crate) fn place(kind: &str) -> Option<(&'static str, &'static str)> {
     shape::named(kind).map(|kind| (kind.section, kind.shape.element))
 }
 
-/// The kind of an element of a section.
+/// The entry kind for an element in a section.
 pub(crate) fn kind(section: &str, element: &str) -> Option<&'static str> {
     shape::of(section, element).map(|kind| kind.shape.word)
 }
 
-/// Reads an entry.
+/// Parses an entry.
 ///
 /// # Errors
-/// If its kind or a word is invalid.
+/// If the kind or a token is invalid.
 pub(crate) fn read(words: &[String]) -> anyhow::Result<Entry> {
     let (kind, words) = words.split_first().context("the entry is empty")?;
     let Some(found) = shape::named(kind) else {
@@ -59,10 +59,10 @@ pub(crate) fn read(words: &[String]) -> anyhow::Result<Entry> {
     Ok(Entry { section: found.section, element, members })
 }
 
-/// The element that the words after the kind describe, with ids.
+/// Builds an element, with ids, from the tokens after the kind.
 ///
 /// # Errors
-/// If a word is invalid.
+/// If a token is invalid.
 pub fn element(kind: &str, words: &[String]) -> anyhow::Result<Doc> {
     let words: Vec<String> =
         std::iter::once(kind.to_owned()).chain(words.iter().cloned()).collect();
@@ -71,10 +71,10 @@ pub fn element(kind: &str, words: &[String]) -> anyhow::Result<Doc> {
     Ok(with_ids(entry.element.root(), None, &mut BTreeSet::new()))
 }
 
-/// The element of a single condition of a rule, such as `date gt 2026-12-31`, without ids.
+/// Parses one rule condition, such as `date gt 2026-12-31`, into an element without ids.
 ///
 /// # Errors
-/// If the words are not such a condition.
+/// If the tokens are not a valid condition.
 pub fn condition(words: &[String]) -> anyhow::Result<Doc> {
     let mut doc = Doc::new("rule");
     let rule = doc.root_id();
@@ -86,11 +86,10 @@ pub fn condition(words: &[String]) -> anyhow::Result<Doc> {
     }
 }
 
-/// Changes an element of a section by the parts that the words describe, with [`update`], [`add`] or
-/// [`remove`].
+/// Applies the parts described by the tokens to an element, using [`update`], [`add`] or [`remove`].
 ///
 /// # Errors
-/// If a word is invalid, or it is not clear what it is about.
+/// If a token is invalid or its target is ambiguous.
 pub(crate) fn change(
     doc: &mut Doc,
     section: &str,
@@ -106,14 +105,14 @@ pub(crate) fn change(
     how(doc, at, parts.root())
 }
 
-/// An element of a section in words: a line with the element itself, then one for each part. `None` if
-/// words cannot say all of it.
+/// Formats an element as tokens: one line for the element, then one per part. `None` if the text syntax
+/// cannot express all of it.
 pub(crate) fn lines(section: &str, element: Node<'_>) -> Option<Vec<Vec<String>>> {
     let kind = shape::of(section, element.name())?;
     let (own, members) = without_others(element);
     let lines = show::lines(&kind.shape, own.root(), &members);
     let words = lines.concat();
-    // Only XML has escapes for these. Raw, they would act on a terminal, and a CR would be lost.
+    // Only XML can escape these. Unescaped, they would affect the terminal, and a CR would be lost.
     if words.iter().any(|word| word.contains(is_unprintable)) {
         return None;
     }
@@ -127,8 +126,8 @@ pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control() && !matches!(c, '\n' | '\t')
 }
 
-/// An element without what has entries of its own or belongs to the cluster itself: the resources in
-/// it, whose ids are returned, and some options.
+/// Strips child resources, which have their own entries, and cluster-maintained options. Also returns the
+/// children's ids.
 pub(crate) fn without_others(element: Node<'_>) -> (Doc, Vec<String>) {
     let mut own = Doc::from_node(element);
     let is_option = |child: &Node<'_>| child.attr("name").is_some_and(|n| OWN_OPTIONS.contains(&n));

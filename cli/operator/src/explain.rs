@@ -1,4 +1,4 @@
-//! Why a resource is where it is.
+//! Explains resource placement.
 
 use cib_xml::Doc;
 use crm_scheduler::explain::{Explanation, explain};
@@ -6,7 +6,7 @@ use crm_scheduler::explain::{Explanation, explain};
 use crate::edit::no_such;
 use crate::model_of;
 
-/// Why a resource is where it is, or why it is, or is not, on `node`.
+/// Explains a resource's placement, or why it is or is not on `node`.
 ///
 /// # Errors
 /// If the resource or the node does not exist.

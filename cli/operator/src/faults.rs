@@ -1,4 +1,4 @@
-//! What becomes of the services of a cluster when something fails, tried out on paper.
+//! Simulates faults and reports their impact on the cluster's services.
 
 mod consequences;
 mod fault;
@@ -19,41 +19,39 @@ use self::fault::Fault;
 use crate::edit::refusal;
 use crate::{Cluster, advice};
 
-/// How many faults are tried at most: each takes two or three plans.
+/// Maximum number of simulated faults; each takes two or three scheduler runs.
 const FAULTS_MAX: usize = 1000;
 
-/// What has come of all faults that were tried.
+/// Results of all simulated faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// How many were tried.
+    /// Number of faults simulated.
     pub tried: usize,
-    /// How many of them leave everything running that runs now.
+    /// Number of faults that all currently running services survive.
     pub survived: usize,
-    /// How many were not tried, as there are too many.
+    /// Number of faults skipped because of the limit.
     pub left_out: usize,
-    /// Whether all nodes were assumed to be up, because none is.
+    /// Whether all nodes were assumed online because none is.
     pub assumed_up: bool,
-    /// Those with a consequence worth knowing.
+    /// Faults with notable consequences.
     pub findings: Vec<Finding>,
 }
 
-/// A fault with a consequence worth knowing.
+/// A fault with notable consequences.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What happens, such as `node1 is lost`.
+    /// Description, such as `node1 is lost`.
     pub fault: String,
-    /// What follows.
     pub consequences: Vec<Consequence>,
 }
 
-/// What follows from a fault.
+/// One consequence of a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Consequence {
-    /// What it is.
     pub outcome: Outcome,
-    /// The resources, or the nodes if it is about fencing.
+    /// The affected resources, or nodes for fencing outcomes.
     pub names: Vec<String>,
-    /// Why, or from where to where.
+    /// The reason, or the source and destination.
     pub detail: String,
 }
 
@@ -61,32 +59,32 @@ pub struct Consequence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// No device can fence it, so what ran there is not recovered.
+    /// No device can fence the node, so its resources are not recovered.
     Unfenced,
-    /// It runs nowhere any more.
+    /// The service no longer runs anywhere.
     Down,
-    /// It is left as it is until an operator acts.
+    /// The service is blocked until an operator intervenes.
     Blocked,
-    /// It has no promoted instance any more.
+    /// The service has no promoted instance left.
     Unpromoted,
-    /// The cluster does not notice the failure.
+    /// The cluster does not detect the failure.
     Unnoticed,
     /// Another node is fenced.
     Fenced,
-    /// It is moved although the fault does not concern it.
+    /// A service not directly affected by the fault is moved.
     Moved,
-    /// It is restarted although the fault does not concern it.
+    /// A service not directly affected by the fault is restarted.
     Restarted,
 }
 
 impl Outcome {
-    /// Whether the service is there all the same.
+    /// Whether the service remains available.
     fn is_survived(self) -> bool {
         matches!(self, Outcome::Fenced | Outcome::Moved | Outcome::Restarted)
     }
 }
 
-/// Several names as a part of a sentence.
+/// Joins names for use in a sentence.
 fn listed(names: &[String]) -> String {
     match names {
         [most @ .., last] if !most.is_empty() => format!("{} and {last}", most.join(", ")),
@@ -140,7 +138,7 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Whether everything runs, and goes on running whatever fails.
+    /// Whether all services run and survive every fault.
     pub fn is_good(&self) -> bool {
         let mut all = self.findings.iter().flat_map(|finding| &finding.consequences);
         self.left_out == 0 && all.all(|one| one.outcome.is_survived())
@@ -160,7 +158,7 @@ impl Report {
     }
 }
 
-/// The consequences of several faults that none of them has had alone.
+/// The consequences of combined faults that no single fault had.
 fn news(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
     for one in &mut all {
         let outcome = one.outcome;
@@ -172,15 +170,14 @@ fn news(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
     all
 }
 
-/// What follows from events, which are given as options of `crm_simulate`.
+/// Simulates events, given as `crm_simulate` options.
 fn play(cib: &Arc<Doc>, events: &[String]) -> anyhow::Result<Course> {
     simulate(Arc::clone(cib), events).map_err(|error| refusal(error.exit, error.text))
 }
 
-/// Tries on paper what is left when something fails: each member lost, each node in standby, each resource
-/// failed once, and with `pairs` also two members lost at a time if the others keep quorum. What the
-/// cluster has yet to do is done first, and what does not run then is the first finding. `tell` gets each
-/// at once.
+/// Simulates faults: loss of each member, standby of each node, one failure of each resource and, with
+/// `pairs`, loss of two members if the rest keep quorum. Pending actions are simulated first; services not
+/// running after that are the first finding. `tell` receives each finding immediately.
 ///
 /// # Errors
 /// As [`Cluster::ask`].

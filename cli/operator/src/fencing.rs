@@ -1,4 +1,4 @@
-//! Fences, and what would follow from one.
+//! Fencing history, and the predicted effects of fencing a node.
 
 use anyhow::bail;
 use cib_xml::Doc;
@@ -10,24 +10,24 @@ use serde::Serialize;
 use crate::absence::Away;
 use crate::{Cluster, change};
 
-/// A fence that has ended or is under way.
+/// A completed or pending fencing operation.
 #[derive(Clone, Debug, Serialize)]
 pub struct Entry {
-    /// The node.
+    /// The fenced node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
     /// `pending`, `done` or `failed`.
     pub state: String,
-    /// Why it failed.
+    /// The failure reason.
     pub reason: Option<String>,
-    /// The device that has confirmed it.
+    /// The device that confirmed the operation.
     pub device: Option<String>,
-    /// The node that has carried it out.
+    /// The node that executed the operation.
     pub executor: Option<String>,
-    /// Who has asked for it.
+    /// The requesting client.
     pub client: String,
-    /// When, in seconds since the epoch.
+    /// Seconds since the epoch.
     pub at: u64,
 }
 
@@ -59,18 +59,18 @@ pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
     Ok(entries.collect())
 }
 
-/// A node that could not be powered on after its fence, unless it has been back since.
+/// Warns about a node that could not be powered on after fencing, unless it has rejoined since.
 pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Away]) -> Option<String> {
     let is_online = view.nodes.iter().any(|node| node.online && *node.name == *failure.target);
     let at_ms = failure.at_s.saturating_mul(1000);
-    // A node that is fenced while it is a member counts as absent a moment later.
+    // A node fenced while still a member is recorded as absent slightly later.
     let has_left_again = |away: &Away| {
         away.story.node == failure.target && away.story.since_ms > at_ms.saturating_add(10_000)
     };
     failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))
 }
 
-/// What the cluster does once a node is known to be down.
+/// The actions that the cluster takes once a node is known to be down.
 pub fn effects_of_loss(cib: &Doc, node: &str) -> Vec<String> {
     let mut after = cib.clone();
     let states =

@@ -1,7 +1,7 @@
-//! What an operator asks a cluster and has it do, as functions that return data.
+//! Operator queries and actions, as functions that return data.
 //!
-//! The `systole` verbs (`cli/verbs`) print it, and `systole-web` (`web/server`) sends it. So both give
-//! the same answers, and nothing here writes to a terminal.
+//! The `systole` verbs (`cli/verbs`) print the results and `systole-web` (`web/server`) serves them, so both
+//! give the same answers. This crate never writes to a terminal.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
@@ -53,23 +53,23 @@ pub fn epoch_ms(at: SystemTime) -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The present time in milliseconds since the epoch.
+/// The current time in milliseconds since the epoch.
 pub fn now_ms() -> u64 {
     epoch_ms(SystemTime::now())
 }
 
-/// What a CIB says at this moment, and the moment.
+/// The model of a CIB at the current time, and that time.
 pub fn model_of(cib: Doc) -> (Arc<Model>, Time) {
     let now = Date::now().time();
     (Arc::new(Model::from_doc(&Arc::new(cib), now)), now)
 }
 
-/// A time as it is shown, in the time zone of this host; given in milliseconds since the epoch.
+/// Formats milliseconds since the epoch in the local time zone.
 pub fn time(at_ms: u64) -> String {
     Date::local(i64::try_from(at_ms / 1000).unwrap_or(i64::MAX)).text(true)
 }
 
-/// How much time has passed, roughly: in a single unit.
+/// Formats an elapsed time approximately, in a single unit.
 pub fn rough(seconds: i64) -> String {
     match seconds {
         ..60 => "< 1 min".to_owned(),

@@ -13,10 +13,10 @@ use crm_scheduler::overview::{Overview, RscView};
 use crate::edit::{self, merge, pair, unknown, xml_id};
 use crate::{Cluster, status};
 
-/// A node's id, as text; that of a remote node is its name.
+/// A node's id, as text. A remote node's id is its name.
 ///
 /// # Errors
-/// If the node does not exist; the error names those that do.
+/// If the node does not exist; the error lists the existing nodes.
 pub fn id(cib: &Doc, info: &Info, node: &str) -> anyhow::Result<String> {
     match info.nodes.iter().find(|(_, name, _)| name == node) {
         Some((id, ..)) => Ok(id.to_string()),
@@ -30,7 +30,7 @@ pub fn id(cib: &Doc, info: &Info, node: &str) -> anyhow::Result<String> {
     }
 }
 
-/// The configured spelling of a node's name, whose case does not matter; `node` itself if it is unknown.
+/// The configured spelling of a node name, matched case-insensitively; `node` itself if unknown.
 pub fn spelling(cib: &Doc, info: &Info, node: &str) -> String {
     let members = info.nodes.iter().map(|(_, name, _)| name.clone());
     let names = members.chain(cib_model::remote_nodes(cib.root()).map(|remote| remote.name));
@@ -39,7 +39,7 @@ pub fn spelling(cib: &Doc, info: &Info, node: &str) -> String {
     similar.min_by_key(|name| name != node).unwrap_or_else(|| node.to_owned())
 }
 
-/// Whether the other members keep quorum without these. Nobody has the votes of a witness that is down.
+/// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
 pub fn others_have_quorum(ring: &Membership, without: &[impl AsRef<str>]) -> bool {
     let is_other = |name: &str| !without.iter().any(|node| node.as_ref() == name);
     let others = || ring.members.iter().filter(|member| is_other(&member.1));
@@ -51,7 +51,7 @@ pub fn others_have_quorum(ring: &Membership, without: &[impl AsRef<str>]) -> boo
     ring.quorate && (two_nodes || votes + device >= ring.quorum)
 }
 
-/// What is still active on a node that is to be empty, each resource with what keeps it there.
+/// Resources still active on a node being drained, each with the reason.
 pub fn left_on(view: &Overview, node: &str) -> Vec<String> {
     let is_there = |rsc: &&RscView| {
         rsc.children.is_empty() && rsc.nodes.iter().any(|ix| *view.nodes[*ix].name == *node)
@@ -68,7 +68,7 @@ pub fn left_on(view: &Overview, node: &str) -> Vec<String> {
     view.resources.iter().filter(is_there).map(told).collect()
 }
 
-/// Setting a permanent attribute, or removing it if the value is empty.
+/// Builds the operation that sets a permanent attribute, or removes it if the value is empty.
 ///
 /// # Errors
 /// If the node does not exist, or an attribute to be removed is not set.
@@ -120,10 +120,10 @@ pub fn transient_attributes(
     }
 }
 
-/// Changes of transient attributes `NAME=VALUE`; an empty value removes one.
+/// Builds transient attribute updates from `NAME=VALUE` pairs; an empty value removes one.
 ///
 /// # Errors
-/// If one of them is not a `name=value` pair.
+/// If an item is not a `name=value` pair.
 pub fn transient(node: &str, pairs: &[String]) -> anyhow::Result<Vec<Update>> {
     let update = |text: &String| {
         let (name, value) = pair(text)?;
@@ -133,12 +133,12 @@ pub fn transient(node: &str, pairs: &[String]) -> anyhow::Result<Vec<Update>> {
     pairs.iter().map(update).collect()
 }
 
-/// What has a node stop its resources and leave the cluster.
+/// The update that makes a node stop its resources and leave the cluster.
 pub fn shutdown(node: &str) -> Update {
     Update::set(node, "shutdown", &Date::now().epoch().to_string())
 }
 
-/// What the cluster writes to the CIB once these transient attributes have changed.
+/// The CIB change that results from these transient attribute updates.
 ///
 /// # Errors
 /// If the node does not exist.

@@ -1,4 +1,4 @@
-//! Objects of the configuration by their kind and id: resources, constraints, tags, alerts and so on.
+//! Configuration objects by kind and id: resources, constraints, tags, alerts and so on.
 
 use anyhow::Context;
 use cib_store::Operation;
@@ -8,26 +8,26 @@ use crate::edit::{change, difference, unknown};
 use crate::text::Object;
 use crate::{entry, resource, text};
 
-/// The objects of these kinds; all objects, if none is named.
+/// The objects of these kinds; all objects if `kinds` is empty.
 pub fn list(cib: &Doc, kinds: &[&str]) -> Vec<Object> {
     let is_wanted = |kind: &str| kinds.is_empty() || kinds.contains(&kind);
     text::objects(cib).into_iter().filter(|object| is_wanted(&object.kind)).collect()
 }
 
-/// Adding an object.
+/// Builds the operation that adds an object.
 ///
 /// # Errors
-/// If its description is invalid, or there is one with this id already.
+/// If the description is invalid or the id is taken.
 pub fn create(cib: &Doc, kind: &str, words: &[String]) -> anyhow::Result<Operation> {
     let words: Vec<String> =
         std::iter::once(kind.to_owned()).chain(words.iter().cloned()).collect();
     Ok(difference(cib, &text::with_entry(cib, &words)?))
 }
 
-/// The element of an object.
+/// Finds an object's element.
 ///
 /// # Errors
-/// If there is none; the error lists those that there are.
+/// If the object does not exist; the error lists the existing ones.
 pub fn find<'a>(cib: &'a Doc, kind: &str, id: &str) -> anyhow::Result<Node<'a>> {
     let (section, element) =
         entry::place(kind).with_context(|| format!("'{kind}' is not a kind"))?;
@@ -60,23 +60,23 @@ fn edited(
     change(cib, |doc| entry::change(doc, &section_of(object), object.id(), words, how))
 }
 
-/// Changing an object: sets and adds what the words say. An empty value removes one.
+/// Builds the operation that updates an object from tokens. An empty value removes a setting.
 ///
 /// # Errors
-/// If a word is invalid.
+/// If a token is invalid.
 pub fn update(cib: &Doc, object: Node<'_>, words: &[String]) -> anyhow::Result<Operation> {
     edited(cib, object, words, entry::update)
 }
 
-/// As [`update`], but an operation with another interval is a further one.
+/// Like [`update`], but an operation with a different interval is added as a new one.
 ///
 /// # Errors
-/// If a word is invalid.
+/// If a token is invalid.
 pub fn add(cib: &Doc, object: Node<'_>, words: &[String]) -> anyhow::Result<Operation> {
     edited(cib, object, words, entry::add)
 }
 
-/// Removing parts of an object, such as an operation or a recipient.
+/// Builds the operation that removes parts of an object, such as an operation or a recipient.
 ///
 /// # Errors
 /// If there is no such part.
@@ -84,10 +84,10 @@ pub fn remove(cib: &Doc, object: Node<'_>, words: &[String]) -> anyhow::Result<O
     edited(cib, object, words, entry::remove)
 }
 
-/// Deleting an object, and what refers to it.
+/// Builds the operation that deletes an object and all references to it.
 ///
 /// # Errors
-/// If there is none.
+/// If the object does not exist.
 pub fn delete(cib: &Doc, kind: &str, id: &str) -> anyhow::Result<Operation> {
     let found = find(cib, kind, id)?;
     if section_of(found) == "resources" && kind != "template" {
@@ -100,7 +100,7 @@ pub fn delete(cib: &Doc, kind: &str, id: &str) -> anyhow::Result<Operation> {
                 let users = format!("/cib/configuration/acls/*/role[@id={}]", quoted(id));
                 doc.xpath_elements(&users)?.into_iter().for_each(|role| doc.detach(role));
             }
-            // Others have names of their own kind: a user may be called like a resource.
+            // Other kinds have their own namespace: a user may have the same name as a resource.
             _ => {}
         }
         doc.detach(found.id());

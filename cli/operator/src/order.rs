@@ -1,4 +1,4 @@
-//! What a person has done to a resource or a node after a look at the effects.
+//! Operator actions with preview and confirmation.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,58 +15,51 @@ use crate::edit::refused;
 use crate::resource::{self, Wish};
 use crate::{Cluster, node};
 
-/// How long a resource may take to stop before it is allowed to start again in any case.
+/// Timeout for the stop of a restart; after it, the resource may start again regardless.
 const STOP_TIME: Duration = Duration::from_secs(60);
 
-/// Something to do.
+/// An operator action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Move a resource to a node, and keep it there.
     Move {
-        /// The resource.
         resource: String,
-        /// The node.
         node: String,
     },
-    /// End that.
+    /// Clear the constraint created by a move.
     Clear {
-        /// The resource.
         resource: String,
     },
     /// Stop a resource and start it again.
     Restart {
-        /// The resource.
         resource: String,
     },
     /// Clear failures, and probe again.
     CleanUp {
-        /// Only of this resource.
+        /// Limit to this resource.
         resource: Option<String>,
-        /// Only on this node.
+        /// Limit to this node.
         node: Option<String>,
     },
     /// Keep resources off a node.
     Standby {
-        /// The node.
         node: String,
-        /// Whether to begin or to end that.
+        /// Whether to enter or leave standby.
         on: bool,
     },
-    /// Leave the resources on a node as they are.
+    /// Stop managing the resources on a node.
     Maintenance {
-        /// The node.
         node: String,
-        /// Whether to begin or to end that.
+        /// Whether to enter or leave maintenance.
         on: bool,
     },
 }
 
-/// What an order would do.
+/// The predicted effects of an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prospect {
-    /// The changes of the configuration and their effects.
     pub preview: Preview,
-    /// The version of the configuration that this was predicted for.
+    /// The configuration version that the prediction is based on.
     version: (u64, u64),
 }
 
@@ -92,7 +85,7 @@ impl fmt::Display for Order {
 }
 
 impl Order {
-    /// What the prediction does not say.
+    /// A caveat about what the prediction omits.
     pub fn note(&self) -> &'static str {
         match self {
             Order::Move { .. } => "It stays there until you let the cluster choose the node again.",
@@ -111,7 +104,7 @@ impl Order {
         }
     }
 
-    /// The change of the configuration that it consists of, or begins with; `None` if there is none.
+    /// The action's configuration change, or its first one; `None` if it has none.
     fn operation(&self, cib: &Doc, info: &Info) -> anyhow::Result<Option<Operation>> {
         let attribute =
             |node: &str, name: &str, value: &str| node::set(cib, info, node, name, value).map(Some);
@@ -140,10 +133,10 @@ impl Order {
         }
     }
 
-    /// What it would do now.
+    /// Predicts the action's effects on the current state.
     ///
     /// # Errors
-    /// If it is not possible, something speaks against it, or there is nothing to do.
+    /// If the action is invalid, too disruptive, or has no effect.
     pub fn predict(&self, cluster: &mut Cluster) -> anyhow::Result<Prospect> {
         let (cib, info) = (cluster.cib()?, cluster.info()?);
         let version = Version::of(&cib).config();
@@ -157,10 +150,10 @@ impl Order {
         Ok(Prospect { preview, version })
     }
 
-    /// Does it, unless the configuration has changed since somebody has seen the effects.
+    /// Executes the action, unless the configuration has changed since the preview.
     ///
     /// # Errors
-    /// If it has changed, or the cluster refuses the order.
+    /// If the configuration has changed, or the cluster rejects the action.
     pub fn carry_out(&self, cluster: &mut Cluster, seen: &Prospect) -> anyhow::Result<()> {
         let (cib, info) = (cluster.cib()?, cluster.info()?);
         ensure!(

@@ -9,7 +9,7 @@ use cli_tools::agent_state::marks;
 use crate::edit::{self, merge, pair, xml_id};
 use crate::{entry, object};
 
-/// The block for options that are set for the first time; other tools use it as well.
+/// The block for newly set options; other tools use the same one.
 const OWN_BLOCK: &str = "cib-bootstrap-options";
 
 /// The options that are set, with their values.
@@ -21,10 +21,10 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
     pairs.filter_map(|p| Some((p.attr("name")?.to_owned(), p.attr("value")?.to_owned()))).collect()
 }
 
-/// Setting options `NAME=VALUE`; an empty value removes one.
+/// Builds the operation that sets `NAME=VALUE` options; an empty value removes one.
 ///
 /// # Errors
-/// If one of them is not a `name=value` pair, or an option to be removed is not set.
+/// If an item is not a `name=value` pair, or an option to be removed is not set.
 pub fn set(cib: &Doc, pairs: &[String]) -> anyhow::Result<Operation> {
     let (unset, set): (Vec<String>, Vec<String>) =
         pairs.iter().cloned().partition(|p| p.ends_with('='));
@@ -45,17 +45,17 @@ pub fn set(cib: &Doc, pairs: &[String]) -> anyhow::Result<Operation> {
     Ok(Operation::Transaction(operations))
 }
 
-/// Setting defaults of resources (`defaults`) or operations (`op-defaults`), or options of the cluster
-/// (`property`); an empty value removes one.
+/// Builds the operation that sets resource defaults (`defaults`), operation defaults (`op-defaults`) or
+/// cluster options (`property`); an empty value removes one.
 ///
 /// # Errors
-/// If one of them is not a `name=value` pair.
+/// If an item is not a `name=value` pair.
 pub fn set_defaults(cib: &Doc, kind: &str, pairs: &[String]) -> anyhow::Result<Operation> {
     pairs.iter().try_for_each(|text| pair(text).map(drop))?;
     let (section, _) = entry::place(kind).context("defaults have a section")?;
     let section = cib_model::section(cib.root(), section);
     let blocks = section.into_iter().flat_map(|section| section.children());
-    // Those with a rule are for some resources only.
+    // Blocks with a rule apply only to some resources.
     match blocks.clone().find(|block| block.child("rule").is_none()) {
         Some(block) => object::update(cib, block, pairs),
         None => {
@@ -65,10 +65,10 @@ pub fn set_defaults(cib: &Doc, kind: &str, pairs: &[String]) -> anyhow::Result<O
     }
 }
 
-/// Refuses unknown options and invalid values, which would have no effect.
+/// Validates options.
 ///
 /// # Errors
-/// If there is one.
+/// If an option is unknown or its value is invalid, so that it would have no effect.
 pub fn check(pairs: &[String]) -> anyhow::Result<()> {
     let mut set = Attrs::new();
     for text in pairs.iter().filter(|text| !text.ends_with('=')) {
@@ -91,11 +91,11 @@ pub fn check(pairs: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The options with their new values, to be merged into the section: each where it is set already.
+/// The new option values to merge into the section, each in the block where it is already set.
 fn assignments(cib: &Doc, pairs: &[String]) -> anyhow::Result<Doc> {
     let section = cib_model::section(cib.root(), "crm_config");
     let blocks = section.into_iter().flat_map(|s| s.children_named("cluster_property_set"));
-    // Those with a rule apply at some times only.
+    // Blocks with a rule apply only at certain times.
     let blocks: Vec<Node<'_>> = blocks.filter(|block| block.child("rule").is_none()).collect();
     let mut doc = Doc::new("crm_config");
     for text in pairs {

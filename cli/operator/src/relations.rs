@@ -1,4 +1,4 @@
-//! What a resource has to do with others, and how often it has failed.
+//! A resource's relations to other resources, and its fail counts.
 
 use cib_xml::{Doc, Node};
 use crm_scheduler::overview::Overview;
@@ -8,23 +8,22 @@ use crate::edit::KINDS;
 use crate::resource::{executor_names, find};
 use crate::text;
 
-/// What a resource has to do with others.
+/// A resource's parents, members and constraints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Relations {
-    /// Its id.
     pub id: String,
-    /// What it is a part of, the closest first.
+    /// Parent resources, innermost first.
     pub within: Vec<String>,
-    /// What is inside of it.
+    /// Child resources.
     pub members: Vec<String>,
-    /// The constraints on it, and on what it is a part of, as entries.
+    /// Constraints on the resource and its parents, as entries.
     pub constraints: Vec<String>,
 }
 
-/// What a resource has to do with others.
+/// Looks up a resource's relations.
 ///
 /// # Errors
-/// If it does not exist.
+/// If the resource does not exist.
 pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
     let own = find(cib, id)?;
     let is_resource = |node: &Node<'_>| KINDS.contains(&node.name());
@@ -55,20 +54,18 @@ pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
     })
 }
 
-/// How often a resource has failed on a node.
+/// A resource's fail count on a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FailCount {
-    /// The resource.
     pub resource: String,
-    /// The node.
     pub node: String,
     /// `INFINITY` if the resource may not run there until it is cleaned up.
     pub count: String,
-    /// When it has failed last, in seconds since the epoch.
+    /// Time of the last failure, in seconds since the epoch.
     pub last_s: Option<u64>,
 }
 
-/// The fail counts that are not zero; of one resource and on one node, if they are named.
+/// Non-zero fail counts, optionally filtered by resource and node.
 pub fn fail_counts(view: &Overview, id: Option<&str>, node: Option<&str>) -> Vec<FailCount> {
     let names = id.map(|id| executor_names(view, id));
     let mut found = Vec::new();

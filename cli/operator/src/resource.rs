@@ -1,4 +1,4 @@
-//! Changes of resources, groups and clones.
+//! Changes to resources, groups and clones.
 
 mod arrange;
 pub mod hold;
@@ -22,15 +22,15 @@ use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
 
-/// The section with all resources.
+/// The `resources` section.
 pub fn resources(cib: &Doc) -> Option<Node<'_>> {
     cib_model::section(cib.root(), "resources")
 }
 
-/// The resource called `id`; the error lists those that exist.
+/// Finds the resource `id`.
 ///
 /// # Errors
-/// If there is none.
+/// If it does not exist; the error lists the existing resources.
 pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
     let all = || {
         let all = resources(cib).into_iter().flat_map(|r| r.descendants());
@@ -43,8 +43,8 @@ pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
     Err(unknown("resource", id, &names))
 }
 
-/// What the executors call a resource, or all that is inside of it: the names in the operation
-/// history. Resources that were deleted and are still known count as well.
+/// The names of a resource or its descendants in the executors and the operation history. Includes deleted
+/// resources that are still tracked.
 pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
     fn add(view: &Overview, rsc: &RscView, names: &mut BTreeSet<String>) {
         if rsc.children.is_empty() {
@@ -59,12 +59,11 @@ pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
     names
 }
 
-/// The `<primitive>` that the words describe: parameters `NAME=VALUE`, then any number of
-/// `op ACTION NAME=VALUE …`, `meta NAME=VALUE …` and `utilization NAME=VALUE …`. Without an operation,
-/// it is monitored every 10 seconds.
+/// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
+/// `meta NAME=VALUE …` and `utilization NAME=VALUE …`. Without operations, it gets a 10-second monitor.
 ///
 /// # Errors
-/// If the agent's name or a word is invalid.
+/// If the agent name or a token is invalid.
 pub fn primitive(id: &str, agent: &str, words: &[String], disabled: bool) -> anyhow::Result<Doc> {
     let mut all = vec![id.to_owned(), agent.to_owned()];
     all.extend_from_slice(words);
@@ -79,10 +78,10 @@ pub fn primitive(id: &str, agent: &str, words: &[String], disabled: bool) -> any
     Ok(new)
 }
 
-/// Where a new resource goes.
+/// The parent of a new resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place<'a> {
-    /// It stands on its own.
+    /// At the top level.
     Alone,
     /// At the end of this group, which is created if it does not exist.
     Group(&'a str),
@@ -90,14 +89,14 @@ pub enum Place<'a> {
     Bundle(&'a str),
     /// Into a clone.
     Clone,
-    /// Into a clone with a promoted instance.
+    /// Into a promotable clone.
     Promotable,
 }
 
-/// Creating the resource that [`primitive`] has built.
+/// Builds the operation that creates a resource from [`primitive`].
 ///
 /// # Errors
-/// If it exists already.
+/// If the resource already exists.
 pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operation> {
     let id = new.root().attr("id").unwrap_or_default();
     match place {
@@ -129,7 +128,7 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
     }
 }
 
-/// An element with a resource inside.
+/// Wraps a resource in an element.
 fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
     let mut element = Doc::new(kind);
     let root = element.root_id();
@@ -138,7 +137,7 @@ fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
     element
 }
 
-/// `inner` inside of a clone.
+/// Wraps `inner` in a clone.
 fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
     let id = format!("{}-clone", inner.attr("id").unwrap_or_default());
     let mut doc = Doc::new("clone");
@@ -164,7 +163,7 @@ fn replace_by(old: &[&str], new: &Doc) -> Operation {
     Operation::Transaction(operations)
 }
 
-/// Running a resource or group on every node.
+/// Builds the operation that clones a resource or group.
 ///
 /// # Errors
 /// If the resource does not exist, or is part of another one.
@@ -179,10 +178,10 @@ pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::
     Ok(replace_by(&[id], &wrapped(inner, pairs, promotable)?))
 }
 
-/// Putting primitives into a group.
+/// Builds the operation that puts primitives into a group.
 ///
 /// # Errors
-/// If one of them does not exist, or is not a primitive.
+/// If a resource does not exist or is not a primitive.
 pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation> {
     let mut doc = Doc::new("group");
     let root = doc.root_id();
@@ -198,13 +197,13 @@ pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation
     Ok(replace_by(&old, &doc))
 }
 
-/// Deleting a resource and all constraints on it.
+/// Builds the operation that deletes a resource and all constraints on it.
 ///
 /// # Errors
-/// If the resource does not exist, or is a fence device that a level needs.
+/// If the resource does not exist, or is a fence device used by a fencing level.
 pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     let element = find(cib, id)?;
-    // The last member takes its group or clone along.
+    // Deleting the last member also deletes its group or clone.
     let mut top = element;
     while let Some(parent) = top.parent().filter(|p| KINDS.contains(&p.name())) {
         if parent.children().filter(|c| KINDS.contains(&c.name())).count() > 1 {
@@ -222,8 +221,8 @@ pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     })
 }
 
-/// Refuses to delete a fence device that a level names: that level would fail from then on, and nobody
-/// would notice before the node has to be fenced.
+/// Rejects deleting a fence device used by a level: that level would then fail, unnoticed until the node must
+/// be fenced.
 fn ensure_unused(cib: &Doc, id: &str) -> anyhow::Result<()> {
     let levels = cib_model::section(cib.root(), "fencing-topology");
     let mut levels = levels.into_iter().flat_map(|all| all.children_named("fencing-level"));
@@ -240,13 +239,13 @@ fn ensure_unused(cib: &Doc, id: &str) -> anyhow::Result<()> {
     )
 }
 
-/// Sets name-value pairs of a resource where they stand, or in its first block; an empty value
-/// removes a pair. Blocks with a rule stay as they are: they are for some nodes or times only.
+/// Updates a resource's name-value pairs in place, or adds them to its first block; an empty value removes a
+/// pair. Blocks with a rule are untouched, as they apply only to some nodes or times.
 ///
 /// Returns `None` if there is nothing to change.
 ///
 /// # Errors
-/// If there is no such resource, or one of `pairs` is not a pair.
+/// If there is no such resource, or an item of `pairs` is malformed.
 pub fn set(
     cib: &Doc,
     id: &str,
@@ -294,7 +293,7 @@ fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]
     element
 }
 
-/// Merging `element` into the resource that it names.
+/// An operation that merges `element` into the resource with its id.
 fn extend(element: &Doc) -> Operation {
     Operation::Modify {
         target: Target::Section("resources".to_owned()),
@@ -304,17 +303,17 @@ fn extend(element: &Doc) -> Operation {
     }
 }
 
-/// What a person wants of a resource and a node.
+/// The kind of a manual placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// It should be there.
+    /// Prefer the node.
     Prefer,
-    /// It must not be there.
+    /// Ban the resource from the node.
     Ban,
 }
 
-/// Creating the constraint of `move` or `ban`. Its id is the one that `crm_resource` uses, so that
-/// `clear` of every tool finds it.
+/// Builds the operation that creates a `move` or `ban` constraint. It uses the same id as `crm_resource`, so
+/// that any tool's `clear` finds it.
 ///
 /// # Errors
 /// If there is no such resource or node.
@@ -328,7 +327,7 @@ pub fn place(
     placement::place(cib, info, id, &placement::Wanted { wish, node, promoted: false, end: None })
 }
 
-/// Removing the constraints of `move` and `ban`.
+/// Builds the operation that removes the `move` and `ban` constraints.
 ///
 /// # Errors
 /// If there are none.
@@ -342,10 +341,10 @@ pub fn clear(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     edit::delete(cib, &xpath, &what)
 }
 
-/// Clears failures and has resources probed again: these or all, on one node or all.
+/// Clears failures and reprobes the given resources (default: all), on one node or all.
 ///
 /// # Errors
-/// If there is no such resource, or the cluster refuses it.
+/// If there is no such resource, or the cluster rejects the request.
 pub fn clean_up(
     cluster: &mut Cluster,
     ids: impl IntoIterator<Item = impl AsRef<str>>,
@@ -359,7 +358,7 @@ pub fn clean_up(
     let cib = cluster.cib()?;
     let view = status::view_of(cib.clone());
     let mut names = BTreeSet::new();
-    // A wrong name is told before anything is done.
+    // Validate all names before changing anything.
     for id in ids {
         let own = executor_names(&view, id.as_ref());
         if own.is_empty() {
@@ -373,16 +372,16 @@ pub fn clean_up(
     })
 }
 
-/// How often a restart looks whether the resource has stopped.
+/// Poll interval while a restart waits for the stop.
 const LOOK: Duration = Duration::from_millis(250);
-/// Attempts to have a stopped resource start again at once.
+/// Maximum attempts to release a stopped resource immediately.
 const TRIES: u32 = 20;
 
-/// Stops a resource, and has it started again once it has stopped, or after `patience` in any case: even
-/// if this process or its node is lost meanwhile.
+/// Stops a resource and starts it again once it has stopped. It starts again after `patience` at the latest,
+/// even if this process or its node is lost.
 ///
 /// # Errors
-/// If it is not running or not managed, something speaks against it, or it has not stopped in time.
+/// If the resource is not running or not managed, the restart is too disruptive, or the stop times out.
 pub fn restart(
     cluster: &mut Cluster,
     id: &str,
@@ -395,7 +394,7 @@ pub fn restart(
     cluster.ensure_live()?;
     let (mut end, mut resume) = (String::new(), Operation::Transaction(Vec::new()));
     disruption::change(cluster, cib, consent, &mut |cib| {
-        // While this one waited, somebody else may have begun.
+        // Another restart may have begun during the wait.
         ensure_restartable(cib, id)?;
         end = end_after(patience);
         let pause = Pause::of(find(cib, id)?, &end);
@@ -419,7 +418,7 @@ fn active(cib: Doc, id: &str) -> Option<RscView> {
     own.find(|rsc| rsc.partly_active)
 }
 
-/// Refuses to restart what does not run, or must not be touched.
+/// Rejects restarting a stopped or unmanaged resource.
 fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
     match active(cib.clone(), id) {
         None => bail!("{id} is not running, so it cannot be restarted"),
@@ -431,8 +430,8 @@ fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Waits until a resource has stopped, but for `patience` at most, and then deletes what keeps it stopped.
-/// Returns whether it has stopped.
+/// Waits up to `patience` for a resource to stop, then deletes the settings that keep it stopped. Returns
+/// whether it stopped.
 fn release(
     cluster: &mut Cluster,
     resume: &Operation,
@@ -460,7 +459,7 @@ fn release(
     Ok(stopped)
 }
 
-/// Whether the configuration keeps it from running.
+/// Whether the configuration keeps the resource stopped.
 pub fn is_stopped(rsc: &RscView) -> bool {
     let is_so = |value: &str| value.eq_ignore_ascii_case("stopped");
     rsc.meta.iter().any(|(name, value)| &**name == "target-role" && is_so(value))

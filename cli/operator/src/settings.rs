@@ -1,9 +1,9 @@
-//! What is configured without effect.
+//! Finds settings that have no effect.
 
 use cib_xml::Doc;
 use crm_settings::environment::Environment;
 
-/// The file that the daemons read unless they are told otherwise.
+/// The daemons' default configuration file.
 pub const CONF: &str = "/etc/corosync/corosync.conf";
 
 /// Settings that have no effect, each with the reason: in the CIB, and in this node's files.
@@ -13,7 +13,7 @@ pub fn without_effect(cib: &Doc) -> Vec<String> {
     found
 }
 
-/// The same in this node's files only, and which of these cannot be read.
+/// Ineffective settings in this node's files only, plus any unreadable files.
 pub fn without_effect_here() -> Vec<String> {
     let mut found = match text_files::read_optional(CONF) {
         Ok(None) => Vec::new(),

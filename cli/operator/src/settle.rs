@@ -1,4 +1,4 @@
-//! Waiting until a cluster has done what follows from a change.
+//! Waits until the cluster has settled after a change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::edit::refusal;
 use crate::status::view_of;
 use crate::{Cluster, model_of};
 
-/// What a cluster is doing and has yet to do, a line each.
+/// In-flight and pending actions, one per line.
 pub fn outstanding(cib: &Doc) -> Vec<String> {
     let (model, now) = model_of(cib.clone());
     let view = overview(model.clone(), now);
@@ -28,11 +28,10 @@ pub fn outstanding(cib: &Doc) -> Vec<String> {
     pending.chain(planned).collect()
 }
 
-/// Waits until the cluster has nothing left to do, and returns its CIB. Meanwhile `tell` gets what is
-/// [`outstanding`].
+/// Waits until the cluster is idle, and returns its CIB. Reports [`outstanding`] actions to `tell` meanwhile.
 ///
 /// # Errors
-/// If that takes too long, or the cluster cannot be asked.
+/// On timeout, or if the cluster is unreachable.
 pub fn settle(
     cluster: &mut Cluster,
     patience: Duration,
@@ -42,7 +41,7 @@ pub fn settle(
     let waited = idle::wait(patience, |timeout| {
         let idle = cluster.await_idle(timeout)?;
         let cib = cluster.cib()?;
-        // An idle DC may have given up on something, such as a fence that keeps failing.
+        // An idle DC may have abandoned an action, such as a fence that keeps failing.
         let left = outstanding(&cib);
         let is_done = left.is_empty();
         if !is_done {
@@ -58,7 +57,7 @@ pub fn settle(
     Err(refusal(exit::TIMEOUT, reason))
 }
 
-/// Operations that have failed between two states of a CIB, a line each.
+/// Operations that failed between two CIB states, one per line.
 pub fn new_failures(before: &Doc, after: &Doc) -> Vec<String> {
     let failures = |cib: &Doc| -> BTreeSet<(String, i32, String)> {
         let view = view_of(cib.clone());

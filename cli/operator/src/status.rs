@@ -21,57 +21,53 @@ pub use attention::failed_links;
 
 /// The note on a resource whose node is lost, and not known to be down.
 pub const LOST: &str = "its node is lost";
-/// The state of a node that only votes.
+/// The state of a vote-only node.
 pub const VOTES_ONLY: &str = "votes only";
 
-/// The state of a cluster as a person wants to see it.
+/// The cluster status for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// Its name.
+    /// Cluster name.
     pub cluster: String,
     /// The DC, if one is elected.
     pub dc: Option<String>,
     /// Whether this partition has quorum.
     pub quorate: bool,
-    /// All nodes.
     pub nodes: Vec<Node>,
-    /// Resources that are not part of another one.
+    /// Top-level resources.
     pub resources: Vec<Resource>,
     /// Failed operations.
     pub failures: Vec<Failure>,
-    /// What was last tried on each node.
+    /// The latest fencing attempt per node.
     pub fencing: Vec<Fencing>,
-    /// What an operator has to know first, with the remedy.
+    /// Urgent problems, each with its remedy.
     pub attention: Vec<String>,
-    /// When this was the state, in seconds since the epoch.
+    /// Time of this snapshot, in seconds since the epoch.
     #[serde(default)]
     pub at_s: i64,
 }
 
-/// A node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
     pub name: String,
-    /// Its state in words, such as `online, standby`.
+    /// Display state, such as `online, standby`.
     pub state: String,
-    /// Whether it is the DC.
+    /// Whether this node is the DC.
     pub dc: bool,
-    /// Since when it is away, and what has been decided about it.
+    /// Start of the node's outage, and the decisions about it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub absence: Option<Away>,
-    /// Whether the other members can fence it, if that is verified.
+    /// Whether the other members can fence this node, if verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence_ready: Option<Ready>,
 }
 
 impl Node {
-    /// Whether it is in standby, for whatever reason.
+    /// Whether the node is in standby, for any reason.
     pub fn is_standby(&self) -> bool {
         self.says("standby")
     }
 
-    /// Whether it is in maintenance.
     pub fn is_in_maintenance(&self) -> bool {
         self.says("maintenance")
     }
@@ -81,23 +77,21 @@ impl Node {
     }
 }
 
-/// A resource.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Resource {
-    /// Its id.
     pub id: String,
-    /// Its agent, or its kind in brackets.
+    /// The agent, or the resource kind in brackets.
     pub agent: String,
     /// `Started`, `Stopped`, `Promoted`, `Starting` and so on; empty if it has members.
     pub state: String,
-    /// The nodes where it is active.
+    /// Nodes where the resource is active.
     pub nodes: Vec<String>,
-    /// Since when it is in this state there, in seconds since the epoch.
+    /// Time when the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_s: Option<i64>,
-    /// What is unusual about it.
+    /// Notes about unusual conditions.
     pub notes: Vec<String>,
-    /// Its members or instances.
+    /// Members or instances.
     pub members: Vec<Resource>,
 }
 
@@ -106,37 +100,35 @@ pub struct Resource {
 pub struct Failure {
     /// The operation, such as `vip_monitor_10000`.
     pub operation: String,
-    /// The node.
     pub node: String,
     /// The agent's exit code.
     pub code: i32,
     /// The agent's reason; may be empty.
     pub reason: String,
-    /// When it failed, in seconds since the epoch.
+    /// Time of the failure, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_s: Option<i64>,
 }
 
-/// What was last tried to fence a node.
+/// The latest fencing attempt for a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Fencing {
-    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
     /// `pending`, `done` or `failed`.
     pub state: String,
-    /// Why it failed; for a pending one, why the previous attempt failed.
+    /// The failure reason; for a pending attempt, the reason of the previous failure.
     pub reason: Option<String>,
-    /// It has failed too often (`fencing-max-attempts`) to be tried again at once.
+    /// Failed too often (`fencing-max-attempts`) for an immediate retry.
     pub given_up: bool,
 }
 
-/// What becomes of a failed fence.
+/// Retry notes for a failed fence.
 const RETRIED: &str = "it is being retried";
 
 impl Fencing {
-    /// When it is tried again, if it has failed.
+    /// Describes when a failed fence is retried.
     fn again(&self) -> &'static str {
         match self.given_up {
             true => {
@@ -148,7 +140,7 @@ impl Fencing {
     }
 }
 
-/// Asks for the state of the cluster.
+/// Queries the cluster status.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -161,7 +153,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let powerless = last_of_each(&fencing).into_iter();
     let powerless: Vec<Record> =
         powerless.filter(|record| record.is_failed_power_on()).cloned().collect();
-    // They are neither fences nor unfencing.
+    // Failed power-ons are neither fencing nor unfencing.
     fencing.retain(|(record, _)| !record.is_failed_power_on());
     let unsupported = cib_model::unsupported(cib.root());
     let idle = settings::without_effect(&cib).len().saturating_sub(unsupported.len());
@@ -179,16 +171,16 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         _ => None,
     };
     let mut voters = ring.as_deref().map(voters).unwrap_or_default();
-    // It may have been more before, and nobody knows whether it still runs something.
+    // A node converted to vote-only stays in the CIB view while it may still run resources.
     voters.retain(|voter| view.nodes.iter().all(|node| *node.name != *voter.name));
-    // Corosync does not tell which of them are online.
+    // Corosync does not report which vote-only nodes are online.
     let counted = match &ring {
         Some(ring) if !ring.health.peers.is_empty() => &voters[..],
         _ => &[],
     };
     let mut shown = collect(&info, &view, &fencing, attempts_max, counted);
     if !cluster.is_live() {
-        // What its members know of each other is nowhere else.
+        // A CIB file has no membership state, so report only configuration problems.
         shown.attention = problems(&view);
     }
     shown.attention.extend(powerless.iter().filter_map(|record| left_off(record, &view, &away)));
@@ -226,7 +218,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     Ok(shown)
 }
 
-/// What is known about the cluster whose CIB this is.
+/// Builds the cluster overview from a CIB.
 pub fn view_of(cib: Doc) -> Overview {
     let (model, now) = model_of(cib);
     overview(model, now)
@@ -300,7 +292,7 @@ fn collect(
     }
 }
 
-/// Of each node what was tried last.
+/// The latest attempt per node.
 fn last_of_each(fencing: &[(Record, u64)]) -> Vec<&Record> {
     let mut out: Vec<&Record> = Vec::new();
     for (record, _) in fencing {
@@ -312,8 +304,8 @@ fn last_of_each(fencing: &[(Record, u64)]) -> Vec<&Record> {
     out
 }
 
-/// How often fencing a node has failed since it last succeeded. The operations are given by target
-/// and state, the newest first.
+/// Number of fencing failures for a node since the last success. Operations are given as target and state,
+/// newest first.
 fn failed_in_a_row<'a>(
     operations: impl Iterator<Item = (&'a str, &'a State)>,
     target: &str,
@@ -323,7 +315,7 @@ fn failed_in_a_row<'a>(
     ended.take_while(|state| **state != State::Done).count()
 }
 
-/// Why the attempt before one that is under way failed, if it did.
+/// The failure reason of the attempt before a pending one, if any.
 fn failed_before(fencing: &[(Record, u64)], pending: &Record) -> Option<String> {
     let mut ended = fencing.iter().rev().map(|(record, _)| record);
     let last = ended.find(|r| r.target == pending.target && r.state != State::Pending)?;
@@ -353,7 +345,7 @@ fn node_state(node: &NodeView) -> String {
     words.join(", ")
 }
 
-/// What is unusual about the state of a resource.
+/// Notes about unusual conditions of a resource.
 pub(crate) fn notes(view: &Overview, rsc: &RscView) -> Vec<String> {
     let mut notes = Vec::new();
     let mut note = |holds: bool, text: &str| {
@@ -367,15 +359,14 @@ pub(crate) fn notes(view: &Overview, rsc: &RscView) -> Vec<String> {
     note(rsc.failed, "failed");
     note(rsc.maintenance, "in maintenance");
     note(!rsc.managed && !rsc.maintenance, "not managed");
-    // Until it is known to be down, what ran there may still run.
+    // Until the node is known to be down, its resources may still be running.
     let is_lost = |node: &usize| !view.nodes[*node].online && view.nodes[*node].unclean;
     let was_there = rsc.children.is_empty() && !rsc.nodes.is_empty();
     note(was_there && rsc.nodes.iter().all(is_lost), LOST);
     notes
 }
 
-/// What `move` and `ban` have left behind, until it is cleared. The cluster may not be able to do what they ask
-/// for, or has yet to do it.
+/// Describes uncleared `move` and `ban` constraints, which may be unsatisfiable or not yet satisfied.
 fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
     let own = rsc.locations.iter().map(|ix| &view.locations[*ix]);
     let own = own.filter(|location| location.id.starts_with("cli-"));
@@ -399,7 +390,7 @@ fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
     wishes.map(told).collect()
 }
 
-/// Whether a resource, or a part of it, is active on a node; in the promoted role, if that is meant.
+/// Whether any part of a resource is active on a node; with `promoted`, in that role.
 fn is_on(view: &Overview, rsc: &RscView, node: usize, promoted: bool) -> bool {
     let own = rsc.nodes.contains(&node) && (!promoted || rsc.role == Role::Promoted);
     own || rsc.children.iter().any(|part| is_on(view, &view.resources[*part], node, promoted))
@@ -414,7 +405,7 @@ fn resource(view: &Overview, rsc: &RscView) -> Resource {
         "promote" => Some("Promoting"),
         "demote" => Some("Demoting"),
         "migrate_to" | "migrate_from" => Some("Migrating"),
-        // A probe on one node says nothing about a node where it is already known to run.
+        // Ignore a pending probe if the resource is already known to run elsewhere.
         _ => rsc.nodes.is_empty().then_some("Checking"),
     });
     let mut notes = [notes(view, rsc), moves_and_bans(view, rsc)].concat();
@@ -450,8 +441,8 @@ fn resource(view: &Overview, rsc: &RscView) -> Resource {
     }
 }
 
-/// What a resource is doing where it is active. One that was started and could be promoted is
-/// `Unpromoted`, whether or not it has been looked at since.
+/// The role of an active resource. A started promotable instance is `Unpromoted`, whether or not it has been
+/// monitored since.
 pub fn role(view: &Overview, rsc: &RscView) -> Role {
     let mut above = std::iter::successors(Some(rsc), |rsc| Some(&view.resources[rsc.parent?]));
     match rsc.role {
@@ -460,8 +451,8 @@ pub fn role(view: &Overview, rsc: &RscView) -> Role {
     }
 }
 
-/// Since when the resource with this displayed id is in its present role on some nodes, in seconds since the
-/// epoch, as far as their histories tell.
+/// When the resource with this display id entered its current role on the selected nodes, according to their
+/// operation history, in seconds since the epoch.
 pub fn since(view: &Overview, id: &str, is_there: impl Fn(usize) -> bool) -> Option<i64> {
     let there = view.history.iter().filter(|known| is_there(known.node));
     let entries = there.flat_map(|known| &known.resources);
@@ -481,11 +472,11 @@ fn agent(rsc: &RscView) -> String {
     }
 }
 
-/// The nodes that only vote: the CIB says nothing about them.
+/// Vote-only nodes, which are not in the CIB.
 fn voters(ring: &Membership) -> Vec<Node> {
     let voters = ring.votes_only.iter().map(|(id, name)| {
         let is_member = ring.members.iter().any(|member| member.0 == *id);
-        // Of Corosync's members, only those with a daemon are known.
+        // On Corosync, only members that run the daemon are known.
         let is_missing = !is_member && ring.health.peers.iter().any(|peer| peer.node == *id);
         let state = match is_missing {
             true => format!("offline, {VOTES_ONLY}"),
@@ -525,8 +516,7 @@ mod tests {
 
     const DB: &str = "<primitive id=\"db\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
 
-    /// The CIB of one node that has done this with `db`, which is in `resource`: one thing after the other, at
-    /// 1000 s, 2000 s and so on.
+    /// A one-node CIB in which `db`, inside `resource`, ran these operations at 1000 s, 2000 s and so on.
     fn cib(resource: &str, operations: &[&str]) -> String {
         let op = |(number, name): (usize, &&str)| {
             let call = number + 1;

@@ -1,8 +1,8 @@
-//! The whole configuration as text, to be read and edited by people.
+//! The whole configuration as human-editable text.
 //!
-//! It consists of [entries](crate::entry). Each begins at the start of a line, and lines that begin with
-//! a blank continue it. Words are quoted as for a shell. What entries cannot express is written as XML,
-//! so nothing is lost; options that the cluster maintains are left out.
+//! The text consists of [entries](crate::entry). Each begins at the start of a line, and indented lines
+//! continue it. Tokens use shell quoting. Elements that entries cannot express are written as XML, so nothing
+//! is lost; cluster-maintained options are omitted.
 
 mod unmatched;
 mod words;
@@ -38,14 +38,14 @@ const SECTIONS: [&str; 10] = [
 ];
 const INDENT: &str = "    ";
 
-/// An object of the configuration, as a list shows it.
+/// A configuration object, for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Object {
-    /// Its kind, such as `alert`.
+    /// The kind, such as `alert`.
     pub kind: String,
-    /// Its name; some have none that people use.
+    /// `None` for objects without a user-facing id.
     pub id: Option<String>,
-    /// All of it as an [entry](crate::entry).
+    /// The complete object as an [entry](crate::entry).
     pub text: String,
 }
 
@@ -53,12 +53,12 @@ pub struct Object {
 struct Shown {
     section: &'static str,
     element: NodeId,
-    /// Lines of words; `None` if it is written as XML.
+    /// Tokens per line; `None` if the element is written as XML.
     lines: Option<Vec<Vec<String>>>,
 }
 
 impl Shown {
-    /// Its entry, without an end of line.
+    /// The entry, without a trailing newline.
     fn text(&self, cib: &Doc) -> String {
         match &self.lines {
             Some(lines) => {
@@ -73,7 +73,7 @@ impl Shown {
         }
     }
 
-    /// Its words, as they are read.
+    /// The entry's tokens, as the parser would return them.
     fn words(&self, cib: &Doc) -> Vec<String> {
         match &self.lines {
             Some(lines) => lines.concat(),
@@ -86,7 +86,7 @@ impl Shown {
     }
 }
 
-/// XML with references also for the control characters from U+0080 on.
+/// XML that also escapes the control characters from U+0080 on.
 fn printable_xml(element: Node<'_>, style: Style) -> String {
     let mut xml = String::new();
     for c in element.to_xml(style).chars() {
@@ -102,7 +102,7 @@ fn section<'a>(cib: &'a Doc, name: &str) -> Option<Node<'a>> {
     cib_model::section(cib.root(), name)
 }
 
-/// Everything that has an entry, with what is inside of a resource before it.
+/// All elements that have an entry, child resources before their parents.
 fn all(cib: &Doc) -> Vec<Shown> {
     fn add(section: &'static str, element: Node<'_>, all: &mut Vec<Shown>) {
         let lines = entry::lines(section, element);
@@ -120,8 +120,7 @@ fn all(cib: &Doc) -> Vec<Shown> {
     shown
 }
 
-/// Whether it only has options that the cluster maintains, a change that waits for its confirmation, or the
-/// marks of agents.
+/// Whether the element holds only cluster-maintained options, an unconfirmed change, or agent marks.
 fn is_maintained(element: Node<'_>) -> bool {
     let mut children = element.children().peekable();
     let is_own = element.name() == "cluster_property_set"
@@ -150,7 +149,7 @@ pub fn print(cib: &Doc) -> String {
     text
 }
 
-/// The entries one by one.
+/// The configuration as individual entries.
 pub fn objects(cib: &Doc) -> Vec<Object> {
     let object = |shown: Shown| {
         let element = cib.node(shown.element);
@@ -161,7 +160,7 @@ pub fn objects(cib: &Doc) -> Vec<Object> {
     all(cib).into_iter().map(object).collect()
 }
 
-/// The configuration as entries for a command line, each in words that a shell reads as they are.
+/// The configuration as shell-quoted entries for a command line.
 pub fn commands(cib: &Doc) -> Vec<String> {
     let command = |shown: Shown| match shown.lines {
         Some(lines) => for_shell(&lines.concat()),
@@ -173,7 +172,7 @@ pub fn commands(cib: &Doc) -> Vec<String> {
     all(cib).into_iter().map(command).collect()
 }
 
-/// The words of a single line, which may be quoted.
+/// Splits a single line into tokens, handling quotes.
 ///
 /// # Errors
 /// If a quote is not closed.
@@ -183,11 +182,11 @@ pub fn words_of(line: &str) -> anyhow::Result<Vec<String>> {
     Ok(entries.into_iter().flat_map(|entry| entry.words).skip(1).collect())
 }
 
-/// An entry of a text, and where its element comes from.
+/// A parsed entry and the origin of its element.
 struct Read {
     line: usize,
     section: &'static str,
-    /// The element, with ids; `None` if it is as before.
+    /// The element, with ids; `None` if unchanged.
     new: Option<Doc>,
     former: Option<NodeId>,
     members: Vec<String>,
@@ -195,11 +194,11 @@ struct Read {
     is_placed: bool,
 }
 
-/// The CIB once its configuration is what the text says.
+/// Parses the text and returns the CIB with that configuration.
 ///
 /// # Errors
-/// What is wrong in the text, with the number of the line. A text without nodes is refused: it is empty,
-/// or only a part of a configuration, and the rest would be deleted.
+/// If the text is invalid; the error includes the line number. Text without nodes is rejected: it is empty or
+/// partial, and the rest of the configuration would be deleted.
 pub fn parse(cib: &Doc, text: &str) -> anyhow::Result<Doc> {
     let entries =
         words::entries(text).map_err(|error| refusal(exit::DATAERR, error.to_string()))?;
@@ -218,7 +217,7 @@ pub fn parse(cib: &Doc, text: &str) -> anyhow::Result<Doc> {
 /// The CIB with one more entry.
 ///
 /// # Errors
-/// If the entry is invalid, or there is one with this id already.
+/// If the entry is invalid or its id is taken.
 pub fn with_entry(cib: &Doc, words: &[String]) -> anyhow::Result<Doc> {
     let shown = all(cib);
     let entries = shown.iter().map(|shown| shown.words(cib)).chain([words.to_vec()]);
@@ -228,7 +227,7 @@ pub fn with_entry(cib: &Doc, words: &[String]) -> anyhow::Result<Doc> {
 
 fn assemble(cib: &Doc, shown: Vec<Shown>, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
     let mut shown: Vec<Option<Shown>> = shown.into_iter().map(Some).collect();
-    // What is as before keeps its element, also if others have no id to tell them apart.
+    // Unchanged entries keep their element, even if they have no distinguishing id.
     let mut by_words: BTreeMap<Vec<String>, VecDeque<usize>> = BTreeMap::new();
     for (ix, shown) in shown.iter().flatten().enumerate() {
         by_words.entry(shown.words(cib)).or_default().push_back(ix);
@@ -253,7 +252,7 @@ fn assemble(cib: &Doc, shown: Vec<Shown>, entries: Vec<words::Entry>) -> anyhow:
                     section: kept.section,
                     new: None,
                     former: Some(kept.element),
-                    // XML has the resources inside of it, and they have no entries.
+                    // An XML entry includes its child resources, which have no entries of their own.
                     members: kept.lines.map(|_| without_others(element).1).unwrap_or_default(),
                     id: element.attr("id").map(str::to_owned),
                     is_placed: false,
@@ -312,7 +311,7 @@ fn changed(
     }
     let mut element = read.element.clone();
     if matches!(read.section, "rsc_defaults" | "op_defaults") && former.is_none() {
-        // As the tools name the first one.
+        // The id that the tools give to the first block.
         let id = format!("{}-options", read.section);
         if used.insert(id.clone()) {
             element.set_attr(element.root_id(), "id", &id);
@@ -332,7 +331,7 @@ fn changed(
     })
 }
 
-/// All entries as a `<configuration>`, with resources inside of those that name them.
+/// Assembles all entries into a `<configuration>`, nesting resources in their parents.
 fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
     let resources = all.iter().enumerate().filter(|(_, read)| read.section == "resources");
     let resources: BTreeMap<String, usize> =
@@ -376,12 +375,12 @@ fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
     Ok(doc)
 }
 
-/// Whether this is a comment, or an element that only the cluster cares about.
+/// Whether this is a comment or a cluster-internal element.
 fn is_unlisted(node: &Node<'_>) -> bool {
     node.kind() == Kind::Comment || is_maintained(*node)
 }
 
-/// What is directly before an element and not in the text.
+/// The nodes directly before an element that the text omits.
 fn unlisted_before(element: Node<'_>) -> Vec<Node<'_>> {
     let before = std::iter::successors(element.prev_sibling(), |node| node.prev_sibling());
     let mut found: Vec<Node<'_>> = before.take_while(is_unlisted).collect();
@@ -389,7 +388,7 @@ fn unlisted_before(element: Node<'_>) -> Vec<Node<'_>> {
     found
 }
 
-/// Adds an element and the resources in it; `resources` has their places in `all`.
+/// Adds an element and its child resources; `resources` has their indices in `all`.
 fn place(
     cib: &Doc,
     doc: &mut Doc,
@@ -411,7 +410,7 @@ fn place(
         resources.get(&members.next()?).map(|ix| place(cib, doc, element, all, resources, *ix))
     };
     for child in source.all_children() {
-        // If nothing has changed, they stay where they are among the rest.
+        // In an unchanged element, child resources keep their position among the other children.
         match is_as_before && KINDS.contains(&child.name()) {
             true => _ = place_next(doc),
             false => _ = doc.append_copy(element, child),

@@ -1,11 +1,11 @@
-//! Reverting one change of the configuration, and keeping later ones.
+//! Reverts one configuration change while keeping later ones.
 
 use anyhow::{Context, anyhow, bail};
 use cib_store::unconfirmed;
 use cib_xml::{Doc, patch};
 use crm_history::Change;
 
-/// The CIB without the change. Whether that was confirmed does not matter.
+/// The CIB with the change reverted, whether or not it was confirmed.
 ///
 /// # Errors
 /// If that would also revert part of a later change, see [`patch::undo`].

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration.
+//! Validates a configuration.
 
 use cib_xml::Doc;
 use cli_tools::addresses;
@@ -6,20 +6,20 @@ use serde::Serialize;
 
 use crate::faults::Report;
 
-/// What is wrong.
+/// Validation results.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Findings {
-    /// What makes the configuration invalid.
+    /// Problems that make the configuration invalid.
     pub errors: Vec<String>,
-    /// What has no effect, or may surprise.
+    /// Ineffective or surprising settings.
     pub warnings: Vec<String>,
-    /// The failures that it does not survive, if these were tried.
+    /// Results of the fault simulation, if it was run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub faults: Option<Report>,
 }
 
 impl Findings {
-    /// Those about a CIB, and these about files of this node.
+    /// Validates a CIB, and adds the given findings about this node's files.
     pub fn of(cib: Doc, of_files: Vec<String>) -> Findings {
         let addresses = addresses::problems(&cib, &addresses::node_address);
         let (errors, warnings): (Vec<_>, Vec<_>) =

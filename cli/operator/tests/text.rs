@@ -1,4 +1,4 @@
-//! The configuration as text: everything can be written and read back.
+//! Round-trip tests for the configuration text format.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Answers from a CIB in a file, in place of a cluster's.
+//! Serves requests from a CIB file instead of a cluster.
 
 use cib_xml::{Doc, Node, Style};
 use cli_tools::cib::{Cib, FileCib};
@@ -6,13 +6,13 @@ use crm_api::{Info, Request, Response, exit};
 use crm_ipc::Error;
 use membership_base::NodeId;
 
-/// What is refused for a file.
+/// The error for requests that need a running cluster.
 pub(super) fn no_cluster() -> Error {
     let reason = "this needs a running cluster, and not a CIB in a file (--file, CIB_file)";
     Error::Failed { code: exit::DISCONNECT, reason: reason.to_owned() }
 }
 
-/// Answers what the CIB can tell.
+/// Handles the requests that the CIB alone can answer.
 pub(super) fn answer(cib: &mut FileCib, request: &Request) -> Result<Response, Error> {
     let refused = |error: cib_store::StoreError| Error::Failed {
         code: error.exit_code(),
@@ -47,12 +47,12 @@ fn children<'a>(doc: &'a Doc, path: [&str; 2], name: &'a str) -> impl Iterator<I
     at.into_iter().flat_map(move |node| node.children_named(name))
 }
 
-/// The cluster as its CIB describes it.
+/// Derives the cluster state from the CIB.
 fn info(cib: &Doc) -> Info {
     let is_member = |id: &str| {
         let mut states = children(cib, ["status", ""], "node_state");
         let state = states.find(|state| state.attr("id") == Some(id));
-        // An older release writes when it became a member.
+        // Depending on the release, `in_ccm` may hold the join time.
         state.is_some_and(|s| !matches!(s.attr("in_ccm"), None | Some("false" | "0")))
     };
     let nodes = children(cib, ["configuration", "nodes"], "node").filter_map(|node| {

@@ -1,4 +1,4 @@
-//! Writes roles by the names that the CIB's schema has: before 3.7, they are Master and Slave.
+//! Writes role names as the CIB's schema requires: Master and Slave before 3.7.
 
 use cib_store::Operation;
 use cib_xml::{Doc, NodeId, Style};
@@ -13,12 +13,12 @@ fn former(role: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether the schema that this CIB declares has only the former names.
+/// Whether the CIB's declared schema has only the legacy names.
 pub(super) fn are_former(cib: &Doc) -> bool {
     cli_tools::preference::role(cib, true) == former("Promoted")
 }
 
-/// The operation with the former names; `None` if it writes no role that has one.
+/// Rewrites the operation with legacy names; `None` if no role needs it.
 pub(super) fn with_former_names(operation: &Operation) -> Option<Operation> {
     let mut operation = operation.clone();
     rename(&mut operation).then_some(operation)

@@ -1,4 +1,4 @@
-//! From words to an element. Elements within it have no ids yet: see [`super::ids`].
+//! Builds an element from tokens. Nested elements have no ids yet: see [`super::ids`].
 
 use anyhow::{bail, ensure};
 use cib_xml::{Doc, NodeId};
@@ -8,15 +8,15 @@ use super::rule;
 use super::shape::{First, List, Pairs, Shape};
 use crate::agents;
 
-/// An element that is being filled.
+/// An element under construction.
 struct Open {
     shape: &'static Shape,
     node: NodeId,
-    /// How many of its first words have been read.
+    /// Number of positional tokens read.
     first: usize,
-    /// Whether a word without a name can be one of those.
+    /// Whether an unnamed token can still be positional.
     takes_first: bool,
-    /// The words of its expression.
+    /// Tokens of the rule expression.
     expression: Vec<String>,
 }
 
@@ -25,13 +25,13 @@ impl Open {
         Open { shape, node, first: 0, takes_first: true, expression: Vec::new() }
     }
 
-    /// Whether the next word is its id, which can be any word.
+    /// Whether the next token is the id, which may be any word.
     fn expects_id(&self) -> bool {
         self.first == 0 && self.shape.first.first() == Some(&First::Attribute("id"))
     }
 }
 
-/// The element that the words describe, and the resources inside of it.
+/// Builds the element that the tokens describe, and lists its child resources.
 pub(super) fn build(shape: &'static Shape, words: &[String]) -> anyhow::Result<(Doc, Vec<String>)> {
     let (mut doc, members) = parts(shape, words, true)?;
     let operations = doc.root().descendants().filter(|node| node.name() == "op");
@@ -43,7 +43,7 @@ pub(super) fn build(shape: &'static Shape, words: &[String]) -> anyhow::Result<(
     Ok((doc, members))
 }
 
-/// An element with nothing but what the words say; without its first words, unless they are given.
+/// Builds a partial element with only what the tokens specify; positional tokens are optional.
 pub(super) fn parts(
     shape: &'static Shape,
     words: &[String],
@@ -53,13 +53,13 @@ pub(super) fn parts(
     let mut members = Vec::new();
     let mut top = Open::new(shape, doc.root_id());
     if !has_first {
-        // Its id stays.
+        // The id cannot be changed.
         top.first = usize::from(shape.first.first() == Some(&First::Attribute("id")));
         top.takes_first = false;
     }
     let mut open = vec![top];
     for word in words {
-        // A part belongs to the innermost element that has such parts.
+        // A part belongs to the innermost element that accepts it.
         let is_id = open.last().is_some_and(Open::expects_id);
         let part = open.iter().enumerate().rev().filter(|_| !is_id);
         let part = part.filter_map(|(level, at)| Some((level, at.shape.part(word)?))).next();
@@ -75,7 +75,7 @@ pub(super) fn parts(
     Ok((doc, members))
 }
 
-/// Puts the parts of an element into the order of its table, whatever that of the words was.
+/// Sorts an element's parts into table order, regardless of token order.
 fn sort(doc: &mut Doc, element: NodeId, shape: &Shape) {
     let rank = |name: &str| {
         let mut parts = shape.parts.iter();
@@ -92,7 +92,7 @@ fn sort(doc: &mut Doc, element: NodeId, shape: &Shape) {
     }
 }
 
-/// Ends elements that are complete.
+/// Closes completed elements.
 fn close(doc: &mut Doc, open: impl Iterator<Item = Open>) -> anyhow::Result<()> {
     for at in open {
         if at.shape.list == List::Expression {
@@ -108,7 +108,7 @@ fn close(doc: &mut Doc, open: impl Iterator<Item = Open>) -> anyhow::Result<()> 
 /// Adds the element of a part.
 fn begin(doc: &mut Doc, parent: NodeId, part: &Shape) -> NodeId {
     let parent = part.within.map_or(parent, |name| child(doc, parent, name));
-    // The network of a bundle may have been made for its ports.
+    // A bundle's network element may already have been created for its ports.
     let is_single = part.element == "network";
     let there = doc.node(parent).child(part.element).filter(|_| is_single).map(|node| node.id());
     let node = there.unwrap_or_else(|| doc.append_element(parent, part.element));
@@ -123,13 +123,13 @@ fn child(doc: &mut Doc, parent: NodeId, name: &str) -> NodeId {
     there.unwrap_or_else(|| doc.append_element(parent, name))
 }
 
-/// Adds a word to the element that it belongs to.
+/// Adds a token to its element.
 fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> anyhow::Result<()> {
     if at.shape.list == List::Expression {
         at.expression.push(word.to_owned());
         return Ok(());
     }
-    // A filler may be left out.
+    // Filler words are optional.
     if let Some(First::Filler(filler)) = at.shape.first.get(at.first)
         && at.takes_first
     {
@@ -148,7 +148,7 @@ fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> 
         (_, Some((name, value))) if at.shape.has(name, at.first) => {
             doc.set_attr(at.node, name, value)
         }
-        // It would be handed to the agent, which does not know it either.
+        // A misspelled option would otherwise be passed to the agent as an unknown parameter.
         (_, Some((name, _))) if at.shape.element == "op" && !similar(at.shape, name).is_empty() => {
             bail!("{}", unknown(at.shape, name))
         }
@@ -192,7 +192,7 @@ fn unknown(shape: &Shape, name: &str) -> String {
     format!("'{}' has no option '{name}'{remedy}", shape.word)
 }
 
-/// Sets class, provider and type, or the template that has them.
+/// Sets class, provider and type, or the template reference.
 fn set_agent(doc: &mut Doc, node: NodeId, word: &str) -> anyhow::Result<()> {
     if let Some(template) = word.strip_prefix('@') {
         doc.set_attr(node, "template", template);

@@ -1,7 +1,7 @@
-//! Ids of elements that people do not name.
+//! Generated ids for elements that users do not name.
 //!
-//! What is built from words has no ids within it. It gets those of its former version, as far as the
-//! same things were there, so that only what has really changed is changed; the rest gets new ones.
+//! Elements built from tokens have no nested ids. They reuse the ids of matching elements in the previous
+//! version, which keeps the diff minimal; the rest get new ids.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use cib_xml::{Doc, Node, NodeId};
 
 use crate::edit::xml_id;
 
-/// Elements that have no id. What is in them is named after their parent.
+/// Elements without an id. Their children's ids derive from the parent's.
 const NAMELESS: [&str; 16] = [
     "configuration",
     "docker",
@@ -29,11 +29,11 @@ const NAMELESS: [&str; 16] = [
     "node",
 ];
 
-/// What the ids of a node's attributes begin with.
+/// Id prefix of node attributes.
 const NODES: &str = "nodes-";
 
-/// `new` with ids everywhere, those of `old` where possible. Other new ids are not among `used`, and
-/// become a part of it.
+/// Copies `new` and assigns all ids, reusing those in `old` where possible. Generated ids avoid `used` and
+/// are added to it.
 pub(crate) fn with_ids(new: Node<'_>, old: Option<Node<'_>>, used: &mut BTreeSet<String>) -> Doc {
     let mut doc = Doc::new(new.name());
     let root = doc.root_id();
@@ -42,7 +42,7 @@ pub(crate) fn with_ids(new: Node<'_>, old: Option<Node<'_>>, used: &mut BTreeSet
     doc
 }
 
-/// Gives ids to what is in an element and has none.
+/// Assigns ids to descendants that lack one.
 pub(crate) fn complete(doc: &mut Doc, element: NodeId) {
     let mut used: BTreeSet<String> = ids_in(doc.node(element)).collect();
     let ids = &mut Ids { used: &mut used };
@@ -60,7 +60,7 @@ pub(crate) fn complete(doc: &mut Doc, element: NodeId) {
     }
 }
 
-/// What the ids of an element's children begin with.
+/// Id prefix for an element's children.
 fn owner_in(element: Node<'_>, id: Option<String>, owner: &str) -> String {
     match id {
         // The id of a node is a number, which is not a valid XML name.
@@ -79,7 +79,7 @@ struct Ids<'a> {
 }
 
 impl Ids<'_> {
-    /// Fills the element `at` with what is in `new`. `owner` is the closest id around it.
+    /// Copies the contents of `new` into the element `at`. `owner` is the nearest enclosing id.
     fn copy(
         &mut self,
         doc: &mut Doc,
@@ -90,17 +90,17 @@ impl Ids<'_> {
     ) {
         let id = new.attr("id").or(old.and_then(|old| old.attr("id"))).map(str::to_owned);
         let id = id.or_else(|| (!NAMELESS.contains(&new.name())).then(|| self.fresh(new, owner)));
-        // Attributes stay in their order.
+        // Preserve attribute order.
         let known = old.into_iter().flat_map(|old| old.attrs()).map(|(name, _)| name);
         let names: Vec<&str> =
             known.chain(["id"]).chain(new.attrs().map(|(name, _)| name)).collect();
         for name in names {
             let value = if name == "id" { id.as_deref() } else { new.attr(name) };
             let value = match old.filter(|_| name == "boolean-op") {
-                // Without more than one condition it means nothing, and 'and' is the default.
+                // The operator is irrelevant with fewer than two conditions, and 'and' is the default.
                 Some(old) if new.children().count() < 2 => old.attr(name),
                 Some(old) if old.attr(name).is_none() => value.filter(|joint| *joint != "and"),
-                // The cluster knows what kind of node it is.
+                // The cluster maintains the node type.
                 _ if new.name() == "node" && name == "type" => old.and_then(|old| old.attr(name)),
                 _ => value,
             };
@@ -115,7 +115,7 @@ impl Ids<'_> {
         for child in new.children() {
             let counterpart = counterpart(child, &former, &taken);
             taken.extend(counterpart);
-            // Kinds of elements stay in their order.
+            // Preserve the order of element kinds.
             let rank = former.iter().position(|other| other.name() == child.name());
             let rank = rank.unwrap_or(usize::MAX);
             children.push((rank, child, counterpart.map(|ix| former[ix])));
@@ -127,7 +127,7 @@ impl Ids<'_> {
         }
     }
 
-    /// A new id, made from what is known about the element.
+    /// Generates an id from the element's properties.
     fn fresh(&mut self, new: Node<'_>, owner: &str) -> String {
         let attr = |name: &str| new.attr(name).unwrap_or_default();
         let own = match new.name() {
@@ -142,7 +142,7 @@ impl Ids<'_> {
                 format!("fl-{target}-{}", attr("index"))
             }
             "cluster_property_set" => "cib-bootstrap-options".to_owned(),
-            // As other tools name the attributes of a node.
+            // Match the node attribute ids of other tools.
             "instance_attributes" if owner.starts_with(NODES) => String::new(),
             other => other.to_owned(),
         };
@@ -153,14 +153,14 @@ impl Ids<'_> {
         };
         let id = xml_id(&id);
         let mut names = std::iter::once(id.clone()).chain((2..).map(|n| format!("{id}-{n}")));
-        // There is always another number.
+        // The range is unbounded, so a free id exists.
         let free = names.find(|name| !self.used.contains(name)).unwrap_or(id);
         self.used.insert(free.clone());
         free
     }
 }
 
-/// The element among `former` that `new` is the new version of.
+/// Finds the previous version of `new` in `former`.
 fn counterpart(new: Node<'_>, former: &[Node<'_>], taken: &BTreeSet<usize>) -> Option<usize> {
     let free = || {
         let all = former.iter().enumerate().filter(|(ix, _)| !taken.contains(ix));
@@ -173,7 +173,7 @@ fn counterpart(new: Node<'_>, former: &[Node<'_>], taken: &BTreeSet<usize>) -> O
         let own = old.attrs().filter(|(name, _)| *name != "id").count();
         own == new.attrs().count() && new.attrs().all(|(name, value)| old.attr(name) == Some(value))
     };
-    // Some are known by their name, whatever else has changed.
+    // Some elements are identified by name, regardless of other changes.
     let name = ["name", "uname"].into_iter().find(|name| new.attr(name).is_some());
     let same = |old: &Node<'_>| name.is_none_or(|name| old.attr(name) == new.attr(name));
     let interval = |old: &Node<'_>| old.attr("interval") == new.attr("interval");
@@ -182,8 +182,8 @@ fn counterpart(new: Node<'_>, former: &[Node<'_>], taken: &BTreeSet<usize>) -> O
     found.or_else(|| free().find(|(_, old)| same(old))).map(|(ix, _)| ix)
 }
 
-/// Whether two elements mean the same: the order of attributes does not matter, and that of children
-/// only among those of one kind.
+/// Whether two elements are equivalent: attribute order is ignored, and child order matters only within one
+/// kind.
 pub(crate) fn same(a: Node<'_>, b: Node<'_>) -> bool {
     let attributes = |node: Node<'_>| {
         node.attrs().map(|(n, v)| (n.to_owned(), v.to_owned())).collect::<BTreeSet<_>>()

@@ -1,4 +1,4 @@
-//! Changes to parts of an element that exists.
+//! Partial updates of an existing element.
 
 use anyhow::{bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
@@ -24,21 +24,20 @@ const SINGLE: [&str; 11] = [
     "storage",
 ];
 
-/// Sets what is in `new`, and adds what is missing. An empty value removes one.
+/// Sets the values in `new` and adds missing parts. An empty value removes a setting.
 pub(crate) fn update(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
     set_intervals(doc, at, new);
     add(doc, at, new)
 }
 
-/// As [`update`], but an operation with another interval is a further one.
+/// Like [`update`], but an operation with a different interval is added as a new one.
 pub(crate) fn add(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
     merge(doc, at, new)?;
     complete(doc, at);
     Ok(())
 }
 
-/// Gives operations their new intervals, where there is one of that name and role only: by its interval,
-/// it could not be found.
+/// Updates the interval of operations that are unique by name and role; they would not match by interval.
 fn set_intervals(doc: &mut Doc, at: NodeId, new: Node<'_>) {
     let operations = |element: Node<'_>| -> Vec<(NodeId, [Option<String>; 2])> {
         let all = element.child("operations").into_iter().flat_map(|all| all.children_named("op"));
@@ -77,7 +76,7 @@ fn merge(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
             continue;
         }
         match find(doc.node(at), child)? {
-            // Its conditions cannot be told apart.
+            // Conditions cannot be matched individually, so replace the whole rule.
             Some(old) if child.name() == "rule" => {
                 doc.detach(old);
                 doc.append_copy(at, child);
@@ -88,7 +87,7 @@ fn merge(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
                 if child.name() == "op" && child.attr("interval").is_none() {
                     doc.set_attr(added, "interval", "0s");
                 }
-                // What would be removed has never been there.
+                // Drop empty values: a new element has nothing to remove.
                 let empty =
                     doc.node(added).descendants().filter(|node| node.attr("value") == Some(""));
                 let empty: Vec<NodeId> = empty.map(|node| node.id()).collect();
@@ -106,13 +105,13 @@ fn alike(parent: Node<'_>, block: Node<'_>) -> Vec<NodeId> {
     own.filter(|own| condition(*own) == condition(block)).map(|own| own.id()).collect()
 }
 
-/// Where these blocks set `name`.
+/// The pairs named `name` in these blocks.
 fn pairs(doc: &Doc, blocks: &[NodeId], name: Option<&str>) -> Vec<NodeId> {
     let all = blocks.iter().flat_map(|block| doc.node(*block).children_named("nvpair"));
     all.filter(|pair| pair.attr("name") == name).map(|pair| pair.id()).collect()
 }
 
-/// Sets a pair where it stands, or in the first block like its own, or in the element itself.
+/// Updates a pair in place, or adds it to the first matching block or to the element itself.
 fn set_pair(doc: &mut Doc, at: NodeId, block: Option<Node<'_>>, new: Node<'_>) {
     let value = new.attr("value").unwrap_or_default();
     let blocks = block.map_or_else(|| vec![at], |block| alike(doc.node(at), block));
@@ -132,7 +131,7 @@ fn set_pair(doc: &mut Doc, at: NodeId, block: Option<Node<'_>>, new: Node<'_>) {
     }
 }
 
-/// The child of `parent` that `like` is about.
+/// The child of `parent` that corresponds to `like`.
 fn find(parent: Node<'_>, like: Node<'_>) -> anyhow::Result<Option<NodeId>> {
     let keys: &[&str] = match like.name() {
         name if SINGLE.contains(&name) => &[],
@@ -192,7 +191,7 @@ pub(crate) fn remove(doc: &mut Doc, at: NodeId, gone: Node<'_>) -> anyhow::Resul
     Ok(())
 }
 
-/// Removes pairs from the blocks like this one; the blocks themselves if it has no pairs.
+/// Removes pairs from matching blocks, or the blocks themselves if `gone` has no pairs.
 fn remove_pairs(doc: &mut Doc, at: NodeId, gone: Node<'_>) -> anyhow::Result<()> {
     let blocks = alike(doc.node(at), gone);
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Rules as text, in the words that `pcs` has for them:
+//! Rules as text, in `pcs` syntax:
 //!
 //! ```text
 //! [score=S] [role=R] EXPRESSION
@@ -17,7 +17,7 @@ use std::slice::Iter;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 
-/// How deep expressions may be nested.
+/// Maximum nesting depth of expressions.
 const DEPTH_MAX: u32 = 16;
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
 const USAGE: &str = "a rule is made of conditions such as 'pingd lt 1', 'defined pingd', 'date gt \
@@ -25,7 +25,7 @@ const USAGE: &str = "a rule is made of conditions such as 'pingd lt 1', 'defined
 
 type Words<'a> = Peekable<Iter<'a, String>>;
 
-/// Reads the words of a rule into its element.
+/// Parses a rule's tokens into its element.
 pub(super) fn parse(doc: &mut Doc, rule: NodeId, words: &[String]) -> anyhow::Result<()> {
     let mut words = words.iter().peekable();
     let is_option = |word: &&String| {
@@ -42,7 +42,7 @@ pub(super) fn parse(doc: &mut Doc, rule: NodeId, words: &[String]) -> anyhow::Re
     }
 }
 
-/// Conditions joined by `or`, into the element of a rule. `and` binds more tightly.
+/// Parses conditions joined by `or` into a rule element. `and` binds more tightly.
 fn alternatives(
     doc: &mut Doc,
     rule: NodeId,
@@ -76,7 +76,7 @@ fn alternatives(
     Ok(())
 }
 
-/// A condition as an element that is not attached yet.
+/// Parses a condition into a detached element.
 fn condition(doc: &mut Doc, words: &mut Words<'_>, depth: u32) -> anyhow::Result<NodeId> {
     let mut next = || words.next().map(String::as_str).context(USAGE);
     let mut element = |name: &str, attributes: &[(&str, &str)]| {
@@ -153,7 +153,7 @@ fn condition(doc: &mut Doc, words: &mut Words<'_>, depth: u32) -> anyhow::Result
     }
 }
 
-/// The `NAME=VALUE` words that follow, as attributes of a new element.
+/// Parses the following `NAME=VALUE` tokens as attributes of a new element.
 fn fields(doc: &mut Doc, at: NodeId, name: &str, words: &mut Words<'_>) -> anyhow::Result<()> {
     let element = doc.append_element(at, name);
     while let Some((field, value)) = words.peek().and_then(|word| word.split_once('=')) {
@@ -165,7 +165,7 @@ fn fields(doc: &mut Doc, at: NodeId, name: &str, words: &mut Words<'_>) -> anyho
     Ok(())
 }
 
-/// The words of a rule. Those of an invalid one do not lead back to it.
+/// Formats a rule as tokens. An invalid rule does not round-trip.
 pub(super) fn words(rule: Node<'_>) -> Vec<String> {
     let options = ["score", "score-attribute", "role"];
     let options = options.iter().filter_map(|name| Some(format!("{name}={}", rule.attr(name)?)));

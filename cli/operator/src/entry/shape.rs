@@ -1,33 +1,33 @@
-//! What each kind of entry consists of, as data: words are read and written by the same table.
+//! The grammar of each kind of entry, as a table that drives both parsing and printing.
 
-/// How an element is written in words.
+/// The text syntax of an element.
 pub(super) struct Shape {
-    /// The word that it begins with.
+    /// The leading keyword.
     pub(super) word: &'static str,
     /// The element's name.
     pub(super) element: &'static str,
-    /// The element around it within its parent, if there is one.
+    /// The wrapper element between this element and its parent, if any.
     pub(super) within: Option<&'static str>,
-    /// An attribute that follows from the word.
+    /// An attribute implied by the keyword.
     pub(super) implied: Option<(&'static str, &'static str)>,
-    /// What comes first, without its name.
+    /// Positional tokens.
     pub(super) first: &'static [First],
     /// Attributes that are written `NAME=VALUE`.
     pub(super) named: &'static [&'static str],
-    /// Where all other `NAME=VALUE` go.
+    /// Destination of all other `NAME=VALUE` tokens.
     pub(super) pairs: Pairs,
-    /// What all other words are.
+    /// Meaning of all remaining tokens.
     pub(super) list: List,
-    /// Elements in it, each begun by its own word.
+    /// Child elements, each introduced by its own keyword.
     pub(super) parts: &'static [&'static Shape],
 }
 
-/// A word at the beginning.
+/// A positional token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum First {
     /// The value of this attribute.
     Attribute(&'static str),
-    /// Always this word, if another one follows: it makes the line readable.
+    /// A fixed word for readability, written only if another token follows.
     Filler(&'static str),
     /// An agent, or `@TEMPLATE`.
     Agent,
@@ -35,7 +35,6 @@ pub(super) enum First {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pairs {
-    /// There are none.
     None,
     /// In the element itself.
     Own,
@@ -45,13 +44,12 @@ pub(super) enum Pairs {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum List {
-    /// There are none.
     None,
     /// Ids, each in an element of this name.
     References(&'static str),
     /// Names, each in an element of this name.
     Names(&'static str),
-    /// Resources that are inside of this one.
+    /// Child resources.
     Members,
     /// The expression of a rule.
     Expression,
@@ -343,7 +341,7 @@ pub(super) static KINDS: [Kind; 19] = [
     kind("alerts", ALERT),
 ];
 
-/// The kind that begins with this word.
+/// The kind with this keyword.
 pub(super) fn named(word: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.shape.word == word)
 }
@@ -354,14 +352,14 @@ pub(super) fn of(section: &str, element: &str) -> Option<&'static Kind> {
 }
 
 impl Shape {
-    /// Whether this is the name of an attribute, once so many of the first words have been read.
+    /// Whether `name` is an attribute, after `read` positional tokens.
     pub(super) fn has(&self, name: &str, read: usize) -> bool {
         let mut missing = self.first.iter().skip(read);
         self.named.contains(&name)
             || missing.any(|first| matches!(first, Attribute(own) if *own == name))
     }
 
-    /// The part that begins with this word.
+    /// The part with this keyword.
     pub(super) fn part(&self, word: &str) -> Option<&'static Shape> {
         self.parts.iter().find(|part| part.word == word).copied()
     }

@@ -1,11 +1,11 @@
-//! From an element to words. What they cannot express is left out here, and noticed by the caller.
+//! Formats an element as tokens. Anything inexpressible is omitted; the caller detects that.
 
 use cib_xml::Node;
 
 use super::rule;
 use super::shape::{First, List, Pairs, Shape};
 
-/// A line with the element itself, and one for each part of it. `members` are the resources in it.
+/// One line for the element and one per part. `members` are its child resources.
 pub(super) fn lines(
     shape: &'static Shape,
     element: Node<'_>,
@@ -29,7 +29,7 @@ fn add(shape: &'static Shape, element: Node<'_>, members: &[String], lines: &mut
                 follows.then(|| (*filler).to_owned())
             }
         };
-        // From the first one that is missing on, their places do not tell them apart.
+        // After a missing positional value, the rest would be ambiguous, so write them by name.
         let Some(word) = word else {
             by_name.extend(first.filter_map(|first| match first {
                 First::Attribute(name) => Some(*name),
@@ -49,7 +49,7 @@ fn add(shape: &'static Shape, element: Node<'_>, members: &[String], lines: &mut
         Pairs::In(block) => element.child(block).filter(|block| block.child("rule").is_none()),
     };
     line.extend(own.into_iter().flat_map(pairs));
-    // What is only there to hold others follows from them.
+    // A pure wrapper element is implied by its children.
     let is_holder = line.len() == 1 && shape.element == "network";
     if !is_holder || element.children().next().is_none() {
         lines.push(line);
@@ -65,7 +65,7 @@ fn add(shape: &'static Shape, element: Node<'_>, members: &[String], lines: &mut
     }
 }
 
-/// The words that belong to no attribute.
+/// The tokens that belong to no attribute.
 fn listed(shape: &Shape, element: Node<'_>, members: &[String]) -> Vec<String> {
     let all = |name: &'static str, attribute: &'static str| {
         let found = element.children_named(name).filter_map(move |child| child.attr(attribute));

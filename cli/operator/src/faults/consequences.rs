@@ -1,4 +1,4 @@
-//! What follows from a fault, as far as it is worth knowing.
+//! Derives the notable consequences of a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use super::{Consequence, Outcome, listed, play};
 use crate::edit::refused;
 use crate::{change, node};
 
-/// How many reasons are given for one consequence.
+/// Maximum number of reasons per consequence.
 const REASONS_MAX: usize = 3;
 
-/// Names by what has become of them, and the details of that.
+/// Names, grouped by outcome and detail.
 type Found = BTreeMap<(Outcome, String), BTreeSet<String>>;
 
-/// What follows from a fault in a cluster that had nothing left to do.
+/// The consequences of a fault in an idle cluster.
 pub(super) fn of(
     fault: &Fault,
     info: &Info,
@@ -69,7 +69,7 @@ pub(super) fn of(
     Ok(consequences.collect())
 }
 
-/// Services that were there before the fault, or should have been, and are not there now.
+/// Services that were, or should have been, available before the fault and are not now.
 fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
     let now = &after.view;
     let mut found = Found::new();
@@ -91,7 +91,7 @@ fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
     };
     let down: BTreeSet<&str> = &there - &running(now);
     let unpromoted: BTreeSet<&str> = &(&promoted(before) - &promoted(now)) - &down;
-    // The first member of a group knows why all of it is down.
+    // The first member of a group has the reason why the whole group is down.
     let mut gone: BTreeMap<(Outcome, &str), &str> = BTreeMap::new();
     for (name, ix) in all(before) {
         let part = &before.resources[ix];
@@ -118,13 +118,13 @@ fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
     found
 }
 
-/// Why a service is not there, in a line.
+/// A one-line reason why a service is unavailable.
 fn reason(fault: &Fault, obstacles: &Obstacles) -> Option<String> {
     let Obstacles { causes, nodes } = obstacles;
     if !causes.is_empty() {
         return Some(causes[..causes.len().min(REASONS_MAX)].join("; "));
     }
-    // Nobody has to be told why it is not where it was before.
+    // Omit the obvious reason for the node affected by the fault.
     let is_gone =
         |node: &String| !matches!(fault, Fault::Failure { .. }) && fault.nodes().contains(node);
     let mut against: Vec<(&String, Vec<String>)> = Vec::new();
@@ -139,14 +139,14 @@ fn reason(fault: &Fault, obstacles: &Obstacles) -> Option<String> {
     (!against.is_empty()).then(|| format!("it cannot run {}", against.join(", nor ")))
 }
 
-/// What a change does to a resource that the fault does not concern: the outcome, its name and the details.
+/// The side effect of a change on a resource not directly affected by the fault: outcome, name and detail.
 fn disturbance(
     fault: &Fault,
     before: &Overview,
     change: &Change,
 ) -> Option<(Outcome, String, String)> {
     let (id, from, to) = (change.resource.as_ref()?, change.from.as_ref()?, change.to.as_ref()?);
-    // A guest node shares the fate of its host.
+    // A guest node fails with its host.
     let host = before.nodes.iter().find(|node| *node.name == **from).and_then(|node| node.host);
     let host = host.map(|ix| &*before.nodes[ix].name);
     if fault.nodes().iter().any(|node| node == from || Some(node.as_str()) == host) {
@@ -155,12 +155,12 @@ fn disturbance(
     let (outcome, detail) = if from != to {
         (Outcome::Moved, format!("from {from} to {to}"))
     } else {
-        // It may also be promoted only once they run.
+        // A role change may also wait for the clone's instances; that is not a restart.
         let clone = change.awaits.as_ref().filter(|_| change.roles.0 == change.roles.1)?;
         let detail = format!("on other nodes too, as it depends on all instances of {clone}");
         (Outcome::Restarted, detail)
     };
-    // The numbers of instances change.
+    // Instance numbers are not stable.
     let is_it = |ix: usize| *before.resources[ix].def.id == *base_name(id);
     let (name, _) = all(before).into_iter().find(|(_, ix)| is_it(*ix))?;
     Some((outcome, name.to_owned(), detail))

@@ -1,4 +1,4 @@
-//! The faults to try.
+//! The faults to simulate.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,9 +10,8 @@ use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use super::{listed, services};
 use crate::node::others_have_quorum;
 
-/// Something that fails.
 pub(super) enum Fault {
-    /// None: this shows what does not run in any case.
+    /// Baseline: shows what does not run even without a fault.
     Nothing,
     /// These nodes are lost, and fenced if that is possible.
     Lost(Vec<String>),
@@ -20,13 +19,11 @@ pub(super) enum Fault {
     Standby(String),
     /// A resource fails once.
     Failure {
-        /// Its name.
         name: String,
-        /// Whether this is its promoted instance.
+        /// Whether the promoted instance fails.
         promoted: bool,
-        /// Where it runs.
         node: String,
-        /// The monitor that notices, as histories name it.
+        /// Key of the monitor that detects the failure, as in the operation history.
         monitor: Option<String>,
     },
 }
@@ -47,7 +44,7 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    /// The nodes that it concerns.
+    /// The affected nodes.
     pub(super) fn nodes(&self) -> &[String] {
         match self {
             Fault::Nothing => &[],
@@ -57,7 +54,7 @@ impl Fault {
     }
 }
 
-/// All faults, those of nodes first.
+/// All faults, node faults first.
 pub(super) fn all(view: &Overview, ring: &Membership, pairs: bool) -> Vec<Fault> {
     let up = || view.nodes.iter().filter(|node| services::is_up(node));
     let name = |node: &NodeView| node.name.to_string();
@@ -74,7 +71,7 @@ pub(super) fn all(view: &Overview, ring: &Membership, pairs: bool) -> Vec<Fault>
     all
 }
 
-/// Each resource fails on one node, and its promoted instance as well, if it has one.
+/// One failure per resource, plus one for its promoted instance, if any.
 fn failures(view: &Overview) -> Vec<Fault> {
     let (mut seen, mut faults) = (BTreeSet::new(), Vec::new());
     for (name, ix) in services::all(view) {
@@ -106,7 +103,7 @@ fn interval_ms(rsc: &RscView, promoted: bool) -> Option<u32> {
     own.map(|op| op.interval_ms)
 }
 
-/// The votes of a cluster in a file, which does not tell them: one for each node, and `two_node` for two.
+/// Assumed votes for a CIB file, which has none: one per node, and `two_node` for two nodes.
 pub(super) fn votes(view: &Overview, quorate: bool) -> Membership {
     let nodes = || view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
     let quorum = match nodes().count() {

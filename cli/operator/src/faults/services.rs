@@ -1,12 +1,12 @@
-//! What a cluster is there for: which services run, and where.
+//! The cluster's services and where they run.
 
 use std::collections::BTreeSet;
 
 use cib_model::Role;
 use crm_scheduler::overview::{NodeView, Overview, RscView};
 
-/// The services within these resources: each with its name, and as an index the primitive that runs. A
-/// bundle is one service. Fence devices are none, as they can be used wherever they are.
+/// The services within these resources, as name and primitive index. A bundle is one service. Fence devices
+/// are excluded, as they are usable wherever they are placed.
 fn within<'a>(view: &'a Overview, resources: &[usize], into: &mut Vec<(&'a str, usize)>) {
     for ix in resources {
         let rsc = &view.resources[*ix];
@@ -25,14 +25,14 @@ fn within<'a>(view: &'a Overview, resources: &[usize], into: &mut Vec<(&'a str, 
     }
 }
 
-/// All services, see [`within`]. Those of a clone are several of the same name.
+/// All services, see [`within`]. A clone yields several with the same name.
 pub(super) fn all(view: &Overview) -> Vec<(&str, usize)> {
     let mut all = Vec::new();
     within(view, &view.top, &mut all);
     all
 }
 
-/// Whether a node can run something.
+/// Whether a node can run resources.
 pub(super) fn is_up(node: &NodeView) -> bool {
     node.online && !node.unclean
 }
@@ -42,24 +42,23 @@ pub(super) fn host<'a>(view: &'a Overview, rsc: &RscView) -> Option<&'a NodeView
     rsc.nodes.iter().map(|ix| &view.nodes[*ix]).find(|node| is_up(node))
 }
 
-/// The names of the services with an instance of which this is true.
+/// Names of the services with an instance that satisfies the predicate.
 pub(super) fn such(view: &Overview, is_such: impl Fn(&RscView) -> bool) -> BTreeSet<&str> {
     let all = all(view).into_iter();
     all.filter(|(_, ix)| is_such(&view.resources[*ix])).map(|(name, _)| name).collect()
 }
 
-/// The names of those that run.
+/// Names of the running services.
 pub(super) fn running(view: &Overview) -> BTreeSet<&str> {
     such(view, |rsc| host(view, rsc).is_some())
 }
 
-/// The names of those with a promoted instance.
+/// Names of the services with a promoted instance.
 pub(super) fn promoted(view: &Overview) -> BTreeSet<&str> {
     such(view, |rsc| rsc.role == Role::Promoted && host(view, rsc).is_some())
 }
 
-/// The outermost resource that consists of nothing but `these` services: a group of which all members are
-/// down is down itself.
+/// The outermost resource that consists only of `these` services: a group is down if all its members are.
 pub(super) fn whole<'a>(
     view: &'a Overview,
     (name, ix): (&'a str, usize),

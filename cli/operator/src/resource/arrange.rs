@@ -1,4 +1,4 @@
-//! Taking resources out of groups and clones.
+//! Removes resources from groups and clones.
 
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
@@ -8,11 +8,11 @@ use super::find;
 use crate::edit::{KINDS, change};
 
 const SECTION: &str = "constraints";
-/// Attributes of constraints that name a resource.
+/// Constraint attributes that reference a resource.
 const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
-/// Taking primitives out of a group; all of them if none is named. An empty group is deleted with the
-/// constraints on it.
+/// Builds the operation that removes primitives (default: all) from a group. An empty group is deleted with
+/// its constraints.
 ///
 /// # Errors
 /// If there is no such group, or a resource is not in it.
@@ -48,10 +48,10 @@ pub fn ungroup(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operati
     })
 }
 
-/// Running a resource once, and not as a clone. Constraints on the clone are now on the resource.
+/// Builds the operation that unclones a resource. The clone's constraints move to the resource.
 ///
 /// # Errors
-/// If it is not a clone.
+/// If the resource is not a clone.
 pub fn unwrap(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     let top = top(find(cib, id)?);
     if !matches!(top.name(), "clone" | "master") {
@@ -72,13 +72,13 @@ pub fn unwrap(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     })
 }
 
-/// The resource that it is a part of, or itself.
+/// The enclosing resource, or the element itself.
 fn top(element: Node<'_>) -> Node<'_> {
     let up = std::iter::successors(Some(element), |node| node.parent());
     up.take_while(|node| KINDS.contains(&node.name())).last().unwrap_or(element)
 }
 
-/// Where constraints name a resource.
+/// All constraint references to a resource.
 fn references(doc: &Doc, id: &str) -> Vec<(NodeId, &'static str)> {
     let constraints = cib_model::section(doc.root(), SECTION);
     let all = constraints.into_iter().flat_map(|constraints| constraints.descendants());
@@ -91,7 +91,7 @@ fn references(doc: &Doc, id: &str) -> Vec<(NodeId, &'static str)> {
     all.flat_map(names).collect()
 }
 
-/// Deletes constraints on a resource, and takes it out of sets.
+/// Deletes a resource's constraints, and removes it from sets.
 pub(crate) fn forget(doc: &mut Doc, id: &str) {
     for (mut gone, _) in references(doc, id) {
         // A set needs members, and a constraint on sets needs a set.

@@ -1,4 +1,4 @@
-//! Asks that planned changes do not interrupt a resource for some time.
+//! Holds: temporary protection of a resource from planned interruptions.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,14 +15,14 @@ use super::{LOOK, find};
 use crate::edit::no_such;
 use crate::{Cluster, model_of, status};
 
-/// How long the cluster may take to write node attributes to the CIB, where planned changes look for them.
+/// Timeout for the node attributes to reach the CIB, where planned changes check them.
 const RECORDED: Duration = Duration::from_secs(10);
 
-/// Holds a resource until `end` where it runs now. `reason` says who wants that, and why. The same one may extend
-/// the hold.
+/// Holds a resource on its current nodes until `end`. `reason` identifies the requester and purpose;
+/// repeating it extends the hold.
 ///
 /// # Errors
-/// If the resource does not run, is held for another reason, or is being interrupted already.
+/// If the resource is not running, is held for another reason, or is already being interrupted.
 pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow::Result<()> {
     let cib = cluster.cib()?;
     find(&cib, id)?;
@@ -48,7 +48,7 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
     let updates = wanted.iter().map(|(node, name, value)| Update::set(node, name, value));
     cluster.ask(Request::UpdateAttributes(updates.collect()))?;
     let cib = recorded(cluster, |view| wanted.iter().all(|one| has(view, one)))?;
-    // A planned change that has not seen the hold may have come first.
+    // A concurrent planned change may have won the race without seeing the hold.
     let (model, now) = model_of(cib);
     if let Some(late) = too_late(&model, now).iter().find(|hold| hold.resource == id) {
         self::end(cluster, id)?;
@@ -57,10 +57,10 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
     Ok(())
 }
 
-/// Ends the hold of a resource.
+/// Releases the hold on a resource.
 ///
 /// # Errors
-/// If it is not held.
+/// If the resource is not held.
 pub fn end(cluster: &mut Cluster, id: &str) -> anyhow::Result<()> {
     let name = format!("{HOLD}{id}");
     let request = Request::QueryAttributes { name: Some(name.clone()), node: None };
@@ -90,7 +90,7 @@ fn has(view: &Overview, (node, name, value): &(String, String, String)) -> bool 
     attributes.any(|(known, is)| **known == **name && **is == **value)
 }
 
-/// Waits until this is true of the CIB, and returns it.
+/// Waits until the CIB satisfies the predicate, and returns it.
 fn recorded(cluster: &mut Cluster, is_so: impl Fn(&Overview) -> bool) -> anyhow::Result<Doc> {
     let since = Instant::now();
     loop {

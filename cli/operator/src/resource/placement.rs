@@ -1,4 +1,4 @@
-//! Where a person wants a resource to run.
+//! Manual resource placement: move and ban.
 
 use anyhow::{Context, bail};
 use cib_model::{Role, parse_interval_ms};
@@ -13,20 +13,19 @@ use super::{Wish, find};
 use crate::edit::{change, refusal};
 use crate::node;
 
-/// A preference for a node.
+/// A requested placement.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
-    /// Whether the resource should be there, or must not.
+    /// Whether to prefer or ban the node.
     pub wish: Wish,
-    /// The node.
     pub node: &'a str,
-    /// Whether this is only about its promoted instance.
+    /// Whether only the promoted instance is affected.
     pub promoted: bool,
-    /// When it ends, if it does.
+    /// Expiry time, if any.
     pub end: Option<&'a str>,
 }
 
-/// Creating the constraint, in place of an earlier one.
+/// Builds the operation that creates the constraint, replacing an earlier one.
 ///
 /// # Errors
 /// If there is no such resource or node.
@@ -54,10 +53,10 @@ pub fn place(cib: &Doc, info: &Info, id: &str, wanted: &Wanted<'_>) -> anyhow::R
     })
 }
 
-/// Refuses to move a resource away from one node after the other: soon there would be none left.
+/// Prevents repeated moves from banning a resource from every node.
 ///
 /// # Errors
-/// If it is banned from a node.
+/// If the resource is already banned from a node.
 pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
     let now = Date::now().epoch();
     let is_over = |ban: &Node<'_>| {
@@ -77,10 +76,10 @@ pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
     }
 }
 
-/// The node that a resource has to leave if nobody names one.
+/// The node that a resource must leave if none is specified.
 ///
 /// # Errors
-/// If it is not active on a single node.
+/// If the resource is not active on exactly one node.
 pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<String> {
     let own = view.resources.iter().find(|rsc| *rsc.shown_id == *id || *rsc.def.id == *id);
     let own = own.with_context(|| format!("nothing is known about {id}"))?;
@@ -104,7 +103,7 @@ pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<Stri
     }
 }
 
-/// When a period that begins now is over, as configurations write it.
+/// The end of a period starting now, in CIB format.
 ///
 /// # Errors
 /// As [`after`].
@@ -112,10 +111,10 @@ pub fn end_of(period: &str) -> anyhow::Result<String> {
     after(period).map(|end| end.text(true))
 }
 
-/// The time after a period that begins now.
+/// The end of a period starting now.
 ///
 /// # Errors
-/// If it is not a period such as `30m` or `PT30M`.
+/// If `period` is not a duration such as `30m` or `PT30M`.
 pub fn after(period: &str) -> anyhow::Result<Date> {
     let now = Date::now();
     if let Some(duration) = Duration::parse(period) {

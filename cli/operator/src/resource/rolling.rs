@@ -1,4 +1,4 @@
-//! Restarts a clone without stopping all of it at a time.
+//! Rolling restart of a clone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use super::{ensure_restartable, find, release};
 use crate::disruption::{self, Consent};
 use crate::{Cluster, settle, status};
 
-/// Restarts the instances of a clone node by node, each once as many run as before. Promoted ones come last,
-/// and the cluster promotes another instance meanwhile, if there is one that can be. Each may take as long as
-/// `patience` to stop, and to run again. `tell` gets the clone and each node that is done.
+/// Restarts a clone's instances node by node, waiting each time until as many run as before. Promoted
+/// instances come last, and the cluster promotes another one meanwhile if possible. Each stop and each start
+/// times out after `patience`. `tell` receives the clone and each completed node.
 ///
-/// If this process is lost meanwhile, one instance returns after `patience`. The constraint that has kept it
-/// off its node has no effect then; the next restart and `clear` delete it.
+/// If this process is lost, the stopped instance starts again after `patience`. The expired constraint then
+/// has no effect; the next restart or `clear` deletes it.
 ///
 /// # Errors
-/// If it is not a clone or cannot be restarted, or something speaks against the restart of an instance, or that does
-/// not stop or return: then the others are left running.
+/// If the resource is not a clone or cannot be restarted, or if an instance's restart is too disruptive or
+/// times out. The other instances are left running.
 pub fn restart(
     cluster: &mut Cluster,
     id: &str,
@@ -35,7 +35,7 @@ pub fn restart(
     let clone = clone.with_context(|| format!("{id} is not a clone: leave out --rolling"))?;
     ensure_restartable(&cib, &clone)?;
     cluster.ensure_live()?;
-    // An instance that is starting may be the only other one.
+    // Wait first: the only other instance may still be starting.
     let mut cib = settle::settle(cluster, patience, |_| {})?;
     let running = Running::of(cib.clone(), &clone);
     if let Some(node) = running.kept {
@@ -53,23 +53,23 @@ pub fn restart(
     Ok(())
 }
 
-/// The clone that a resource is, or is a part of.
+/// The id of the enclosing clone, or of the resource if it is a clone.
 fn clone_of(resource: Node<'_>) -> Option<String> {
     let mut around = std::iter::successors(Some(resource), |node| node.parent());
     let clone = around.find(|node| ["clone", "master"].contains(&node.name()))?;
     clone.attr("id").map(str::to_owned)
 }
 
-/// What runs of a clone.
+/// The running instances of a clone.
 #[derive(Default)]
 struct Running {
-    /// The nodes with an instance, and whether it is promoted. What is on a lost node does not count.
+    /// Nodes with an instance, and whether it is promoted. Excludes lost nodes.
     nodes: BTreeMap<String, bool>,
-    /// A node where it is not managed, such as one in maintenance.
+    /// A node where the clone is unmanaged, such as one in maintenance.
     kept: Option<String>,
-    /// How many primitives have started and not failed.
+    /// Number of started primitives that have not failed.
     up: usize,
-    /// How many of them are promoted.
+    /// Number of promoted primitives.
     promoted: usize,
 }
 
@@ -98,7 +98,7 @@ impl Running {
     }
 }
 
-/// Restarts the instance on a node. Returns the CIB once the cluster has nothing left to do.
+/// Restarts the instance on a node. Returns the CIB once the cluster is idle.
 fn restart_on(
     cluster: &mut Cluster,
     before: &Doc,

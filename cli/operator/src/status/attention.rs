@@ -1,4 +1,4 @@
-//! What an operator has to know first, and what to do about it.
+//! Urgent problems and their remedies, shown first in the status.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use crm_scheduler::reachability::{self, Unreachable};
 use super::{Fencing, Node, RETRIED, VOTES_ONLY};
 use crate::time;
 
-/// What an operator has to know first, with the remedy. The `voters` are nodes that only vote.
+/// Urgent problems, each with its remedy. `voters` are the vote-only nodes.
 pub(super) fn attention(
     info: &Info,
     view: &Overview,
     fencing: &[Fencing],
     voters: &[Node],
 ) -> Vec<String> {
-    // A member counts itself as well.
+    // A node that has joined lists itself as a member.
     if !info.nodes.iter().any(|(.., member)| *member) {
         let text = "This node has not joined the cluster, and shows the state that it knew last. \
                     'systole membership' and its log say what it waits for.";
@@ -43,7 +43,7 @@ pub(super) fn attention(
         ));
     }
     match &info.waits_for {
-        // It would not start anything without quorum.
+        // Only relevant with quorum: without it, nothing starts anyway.
         Some(what) if info.quorate => out.push(format!(
             "The cluster is forming: nothing is started or recovered yet, as it waits for {what}."
         )),
@@ -112,7 +112,7 @@ pub(super) fn attention(
     out
 }
 
-/// Nodes where clients cannot reach an address, with all addresses that have the same reason.
+/// Nodes on which an address is unreachable for clients, with addresses grouped by reason.
 fn unreachable(view: &Overview) -> Vec<String> {
     let mut found: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for node in view.nodes.iter().filter(|node| node.online) {
@@ -133,7 +133,7 @@ fn unreachable(view: &Overview) -> Vec<String> {
     found.into_iter().map(text).collect()
 }
 
-/// Why the DC's transitions do not complete, if they do not.
+/// The reason, if any, why the DC's transitions do not complete.
 pub(super) fn blocked(cib: &Doc, info: &Info) -> Option<String> {
     let reason = cib_model::write::blocked(cib.root(), info.dc.as_deref()?)?;
     Some(format!(
@@ -146,7 +146,7 @@ pub(super) fn problems(view: &Overview) -> Vec<String> {
     view.problems.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| text.clone()).collect()
 }
 
-/// What becomes of a change that waits for its confirmation, if there is one.
+/// Describes the pending rollback of an unconfirmed change, if any.
 pub(super) fn waiting(cib: &Doc, now: i64) -> Option<String> {
     let left = unconfirmed::deadline(cib)?.seconds - now;
     if left > 0 {
@@ -168,8 +168,8 @@ pub(super) fn waiting(cib: &Doc, now: i64) -> Option<String> {
     })
 }
 
-/// A node that counts as fenced because it has said that it writes a crash dump: it looks like one that
-/// is off, and somebody might restart it. `last` is its last fence.
+/// Warns about a node that counts as fenced because it reported a crash dump: it appears to be off, and an
+/// operator might restart it. `last` is its last fence.
 pub(super) fn dumping(
     story: &Absence,
     last: &Record,
@@ -177,7 +177,7 @@ pub(super) fn dumping(
 ) -> Option<String> {
     let Record { target, device, at_s, .. } = last;
     let at_ms = at_s.saturating_mul(1000);
-    // It may have been back since, and been shut down.
+    // The node may have rejoined and been shut down since.
     let is_current = at_ms.saturating_add(1000) > story.since_ms;
     let device = device.as_deref().filter(|_| is_current && last.state == State::Done)?;
     is_listener(device).then(|| {
@@ -189,7 +189,7 @@ pub(super) fn dumping(
     })
 }
 
-/// Links of the local node that do not work although others to the same node do.
+/// Local links that are down while other links to the same node work.
 pub fn failed_links(ring: &Membership) -> Vec<String> {
     let mut failed: BTreeMap<u8, Vec<String>> = BTreeMap::new();
     for peer in ring.health.peers.iter().filter(|peer| peer.links.iter().any(|link| link.up)) {

@@ -1,10 +1,10 @@
-//! Finds the former element of a changed entry, without a search through all of them.
+//! Index for finding the previous element of a changed entry without a linear search.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cib_xml::{Node, NodeId};
 
-/// The elements that no entry shows as they are, in their order, by section and kind.
+/// Elements with no unchanged entry, in order, by section and kind.
 pub(super) struct Unmatched<'a>(BTreeMap<(&'static str, &'a str), Candidates<'a>>);
 
 #[derive(Default)]
@@ -31,8 +31,7 @@ impl<'a> Unmatched<'a> {
         Unmatched(kinds)
     }
 
-    /// Takes the element of which `new` is the new version: the one with its name, or without a name
-    /// the first of its kind.
+    /// Removes and returns the previous version of `new`: matched by name, or else the first of its kind.
     pub(super) fn take(&mut self, section: &str, new: Node<'_>) -> Option<NodeId> {
         let (_, kind) = self.0.iter_mut().find(|(key, _)| **key == (section, new.name()))?;
         let queue = match Self::NAMES.into_iter().find_map(|key| Some((key, new.attr(key)?))) {

@@ -1,9 +1,9 @@
-//! Words and entries of a text.
+//! Tokenizer for the configuration text.
 
 use anyhow::{bail, ensure};
 use text_base::{Lookalike, lookalike};
 
-/// An entry, with the line where it begins; 0 if it is from elsewhere.
+/// An entry with its starting line; 0 if it does not come from a text.
 pub(super) struct Entry {
     pub(super) line: usize,
     pub(super) words: Vec<String>,
@@ -12,7 +12,7 @@ pub(super) struct Entry {
 /// Splits a text into entries.
 ///
 /// # Errors
-/// If a quote is not closed, or the first line is the continuation of nothing.
+/// If a quote is not closed, or the first line is a continuation line.
 pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries: Vec<Entry> = Vec::new();
     let mut word: Option<String> = None;
@@ -21,7 +21,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
         let continues = line.starts_with(char::is_whitespace);
         match entries.last_mut() {
             _ if quote.is_some() => word.get_or_insert_default().push('\n'),
-            // XML is taken as it is.
+            // XML is kept verbatim.
             Some(last) if continues && is_xml(&last.words) => {
                 last.words[2].extend([line, "\n"]);
                 continue;
@@ -42,7 +42,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
                     bail!("line {number}: a blank follows the backslash at its end; remove both")
                 }
                 (None | Some(('"', _)), '\\') => {
-                    // At the end of a line, where other tools want it, it is not a word.
+                    // A trailing backslash, which other tools require for continuation, is ignored.
                     let next = chars.next();
                     next.into_iter().for_each(|next| word.get_or_insert_default().push(next));
                 }
@@ -70,7 +70,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
     Ok(entries)
 }
 
-/// Refuses a character that was probably pasted from a document. `before` is the start of its word.
+/// Rejects a character that was probably pasted from a document. `before` is the start of its token.
 fn check_unquoted(c: char, before: Option<&str>, line: usize) -> anyhow::Result<()> {
     let begins = before.is_none_or(|before| before.ends_with('='));
     match lookalike(c).filter(|odd| begins || !matches!(odd, Lookalike::Quote(_))) {
@@ -86,10 +86,10 @@ fn is_xml(words: &[String]) -> bool {
     words.len() == 3 && words[0] == "xml"
 }
 
-/// Characters in a line, if a word is not longer.
+/// Maximum line width, unless a single token is longer.
 const WIDTH: usize = 96;
 
-/// The words as lines of a text; those after the first one are indented.
+/// Joins tokens into wrapped lines, indenting continuation lines.
 pub(super) fn join(words: &[String]) -> String {
     let (mut text, mut width) = (String::new(), 0);
     for word in words {
@@ -114,7 +114,7 @@ pub(super) fn join(words: &[String]) -> String {
     text
 }
 
-/// The words as a shell reads them back.
+/// Joins tokens with shell quoting.
 pub fn for_shell(words: &[String]) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
     words.iter().map(|word| quoted(word, is_plain)).collect::<Vec<_>>().join(" ")
@@ -123,7 +123,7 @@ pub fn for_shell(words: &[String]) -> String {
 fn quoted(word: &str, is_plain: impl Fn(char) -> bool) -> String {
     match !word.is_empty() && word.chars().all(is_plain) {
         true => word.to_owned(),
-        // This is easier to read where it means the same.
+        // Prefer double quotes where they are equivalent and more readable.
         false if word.contains('\'') && !word.contains(['"', '\\', '$', '`', '!']) => {
             format!("\"{word}\"")
         }
