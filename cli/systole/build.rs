@@ -1,9 +1,8 @@
-//! How the binary is linked.
+//! Linker options for the binary.
 
 fn main() {
-    // Addresses that the loader has to fill in take a few bytes instead of 24 each: less to read
-    // whenever a tool starts. This needs glibc 2.36, as the package's control file says: Debian's tools do
-    // not notice it.
+    // Packed relocations take a few bytes each instead of 24, so tools read less at startup. This requires
+    // glibc 2.36, which the package's control file declares because Debian's tools do not detect it.
     println!("cargo:rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     println!("cargo:rerun-if-changed=build.rs");
 }

@@ -1,4 +1,4 @@
-//! The one binary: what it does depends on the name it is called by, or on its first argument.
+//! The multicall binary: dispatches on its invocation name or first argument.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// What only the system and the daemon's own code can tell about this machine.
+/// Machine checks that need system calls or daemon code.
 const PROBES: cli_verbs::Probes = cli_verbs::Probes {
     clock: is_clock_synchronized,
     local: |config| match membership_transport::find_local(config, None) {
@@ -76,10 +76,9 @@ const PROBES: cli_verbs::Probes = cli_verbs::Probes {
     },
 };
 
-/// Whether the kernel has been told lately how wrong the clock is, at most. (Without that, the bound
-/// grows to 16 s.)
+/// Whether the kernel's maximum clock error was updated recently. Without updates, it grows to 16 s.
 fn is_clock_synchronized() -> Option<bool> {
-    // SAFETY: the structure has numbers only, and is only read into with no `modes` set.
+    // SAFETY: the structure contains only integers, and with no `modes` set the call only fills it in.
     let (told, state) = unsafe {
         let mut state: libc::timex = std::mem::zeroed();
         (libc::adjtimex(&raw mut state), state)
@@ -87,7 +86,7 @@ fn is_clock_synchronized() -> Option<bool> {
     (told >= 0).then_some(state.maxerror < 16_000_000)
 }
 
-/// The tool or fence agent of that name, if it is one.
+/// Runs the tool or fence agent with this name, if there is one.
 fn by_name(name: &str, words: &[String]) -> Option<i32> {
     if fence_agents_ipmi::NAMES.contains(&name) {
         return Some(fence_agents_ipmi::run(name, words));
@@ -119,11 +118,11 @@ fn by_name(name: &str, words: &[String]) -> Option<i32> {
     })
 }
 
-/// Has the allocator keep what is given back for what is wanted next, rather than return it to the
-/// system and ask for it again: new memory costs a tool more time than most of what it does.
+/// Makes the allocator retain freed memory instead of returning it to the kernel: acquiring fresh memory
+/// costs a tool more than most of its work.
 fn keep_memory() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: sets two numbers of the allocator, before there is another thread.
+    // SAFETY: sets two allocator parameters before any other thread exists.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, 1 << 30);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 30);
@@ -153,7 +152,7 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
     })
 }
 
-/// One of Pacemaker's daemons without a cluster.
+/// Runs one of Pacemaker's daemons stand-alone.
 fn daemon_alone(alone: &cli_tools::Alone) -> i32 {
     let run_dir = crm_daemon::Options::default().run_dir;
     let log = crm_daemon::Log::start();
@@ -170,7 +169,7 @@ fn daemon_alone(alone: &cli_tools::Alone) -> i32 {
 fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -> i32 {
     let defaults = crm_daemon::Options::default();
     let options = crm_daemon::Options { run_dir: run_dir.unwrap_or(defaults.run_dir), ..defaults };
-    // In a container it may be the first process.
+    // In a container, this may be PID 1.
     if let Err(error) = crm_daemon::leave_first_place() {
         complain(format_args!("systole remote: {error:#}\n"));
         return 1;
@@ -185,7 +184,7 @@ fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -
     })
 }
 
-/// The daemon has passwords of users from other hosts checked by a process of its own.
+/// Helper process in which the daemon verifies the passwords of remote users.
 fn check_password(service: &str) -> i32 {
     match crm_daemon::check_password(service) {
         Ok(()) => exit_status(0),

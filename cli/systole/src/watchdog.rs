@@ -1,11 +1,10 @@
-//! `fence_watchdog` as a program, for tools that ask what it is. Only the cluster itself knows whether the
-//! watchdog of a lost node has restarted it, so it carries out everything else.
+//! `fence_watchdog` as a program, for tools that query its metadata. The cluster performs the fencing actions
+//! itself, since only it knows whether a lost node's watchdog has fired.
 
 use cli_tools::print::{complain, exit_status, print};
 use fence_agents_options::Kind::{Switch, Text};
 use fence_agents_options::{Agent, Given, Spec, metadata, spec, usage};
 
-/// The names of the agent.
 pub(crate) const NAMES: &[&str] = &["fence_watchdog"];
 
 const AGENT: Agent = Agent {
@@ -55,7 +54,7 @@ fn answer(name: &str, given: &Given) -> Result<String, String> {
         _ if given.is_on("usage") => Ok(usage(name, &AGENT) + "\n"),
         _ if given.is_on("version") => Ok(format!("{name} {}\n", env!("CARGO_PKG_VERSION"))),
         "metadata" => Ok(metadata(name, &AGENT) + "\n"),
-        // A device that needs nothing always works.
+        // The device has no dependencies, so these always succeed.
         "monitor" | "validate-all" => Ok(String::new()),
         action => Err(format!("only the cluster can do \"{action}\": use 'systole stonith fence'")),
     }

@@ -1,5 +1,5 @@
-//! What works without a running cluster, such as `systole resource agents` and `describe`, and how errors
-//! are told.
+//! Commands that work without a running cluster, such as `systole resource agents` and `describe`, and error
+//! reporting.
 
 #![allow(clippy::unwrap_used)]
 
@@ -105,7 +105,7 @@ fn errors_are_json_where_results_would_be() {
     }
 }
 
-/// `cluster setup --ssh` writes there while the commands on other hosts do.
+/// `cluster setup --ssh` shares the stream with concurrent commands on other hosts.
 #[test]
 fn a_line_of_json_is_written_in_one_piece() {
     let (reader, writer) = UnixDatagram::pair().unwrap();

@@ -1,4 +1,4 @@
-//! `systole compare` while inputs are saved, with a script in place of Pacemaker's program.
+//! `systole compare` while inputs are being saved, with a script in place of Pacemaker's `crm_simulate`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,12 +15,12 @@ use std::time::{Duration, SystemTime};
 use schema::Schema;
 use serde_json::Value;
 
-/// There is nothing to do.
+/// A CIB that needs no actions.
 const CIB: &str = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0"
     have-quorum="1"><configuration><crm_config/><nodes/><resources/><constraints/></configuration>
     <status/></cib>"#;
 
-/// Starts a resource whatever the input is.
+/// Starts a resource regardless of the input.
 const PROGRAM: &str = r#"#!/bin/sh
 for file; do :; done
 echo '<transition_graph><synapse><action_set><rsc_op operation="start" operation_key="r_start_0"

@@ -1,4 +1,4 @@
-//! `systole doctor` on the machine that runs the tests, with a cluster that does not work there.
+//! `systole doctor` on the test machine, with a cluster configuration that cannot work there.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,7 +7,7 @@ use std::process::Command;
 const CONF: &str = "totem {\n version: 2\n crypto_cipher: none\n crypto_hash: none\n}\nnodelist {\n \
     node {\n nodeid: 1\n name: n1\n ring0_addr: 127.0.0.1\n }\n}\n";
 
-/// A fence device that has an address only on other nodes, one without a key, and an agent that nobody has.
+/// A fence device with an address only on other nodes, one without a key, and a nonexistent agent.
 const CIB: &str = r##"<cib validate-with="pacemaker-99.0"><configuration><crm_config/>
     <nodes><node id="1" uname="n1"/></nodes><resources>
     <primitive id="bmc" class="stonith" type="fence_systole_ipmi"><instance_attributes id="far">

@@ -1,4 +1,4 @@
-//! What verbs print with `--json` is as the published schema says. What needs a running cluster is checked in
+//! Checks `--json` output against the published schema. Verbs that need a running cluster are covered in
 //! `tests/lab/tests/operator.rs`.
 
 #![allow(clippy::unwrap_used)]

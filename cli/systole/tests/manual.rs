@@ -1,4 +1,4 @@
-//! Manual pages and completion scripts: everything has one, and they can be used.
+//! Every command has a valid manual page and completion script.
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,7 +14,7 @@ fn systole(words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-/// The compatible tools. Fence agents with another package's name have the page of that package.
+/// The compatible tools, except fence agents whose name and page belong to another package.
 fn tools() -> Vec<String> {
     let names = systole(&["--tool-names"]);
     let others = ["fence_ipmilan", "fence_kdump", "fence_redfish", "fence_sbd", "fence_scsi"];

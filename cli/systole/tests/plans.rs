@@ -1,5 +1,4 @@
-//! A plan that is carried out leaves nothing to do: over random clusters, with the simulation that
-//! `crm_simulate` makes.
+//! Executing a plan leaves nothing to do. Checked on random clusters with `crm_simulate`.
 
 #[path = "../../../crm/scheduler/tests/support/random.rs"]
 mod random;
@@ -17,14 +16,14 @@ use crm_graph::{Action, ActionKind, Synapse, Transition};
 use crm_scheduler::{PlanFlags, schedule};
 use proptest::prelude::*;
 
-/// What `crm_simulate` says of a plan that it could not carry out to its end.
+/// Exit status of `crm_simulate` for a plan that it could not complete.
 const UNFINISHED: i32 = 1;
 
 fn plan(doc: &Doc) -> Transition {
     schedule(&doc.clone().into(), Time::from_epoch(small::NOW), PlanFlags::default(), 1).transition
 }
 
-/// The actions that wait, whatever is carried out, for something that is never done.
+/// Actions that wait for an action that can never run.
 fn stuck(transition: &Transition) -> Vec<&Action> {
     let mut done = BTreeSet::new();
     let mut open: Vec<&Synapse> = transition.synapses.iter().collect();
@@ -48,9 +47,8 @@ fn real<'a>(actions: impl IntoIterator<Item = &'a Action>) -> Vec<&'a str> {
     real.map(|action| action.key.as_str()).collect()
 }
 
-/// The CIB after its plan was carried out. Nothing but markers may be left of the plan, and
-/// `crm_simulate` has to say whether there were any: a group whose start waits for ever and that
-/// has nothing to start is in a plan all the same.
+/// The CIB after executing its plan. Only pseudo-actions may remain, and `crm_simulate` must report whether
+/// any did: a blocked group with nothing to start still appears in the plan.
 fn carried_out(folder: &Path, doc: &Doc) -> Doc {
     let plan = plan(doc);
     let left = stuck(&plan);
@@ -73,13 +71,13 @@ fn carried_out(folder: &Path, doc: &Doc) -> Doc {
     Doc::parse(&text).expect("the result is XML")
 }
 
-/// What is still to do after the plans for this cluster were carried out.
+/// The actions that remain after executing this cluster's plans.
 fn left_to_do(cluster: &str) -> Vec<String> {
     let folder = tempfile::tempdir().expect("there is room");
     symlink(env!("CARGO_BIN_EXE_systole"), folder.path().join("crm_simulate"))
         .expect("a link can be made");
     let mut doc = small::cib(cluster);
-    // What is fenced may come back or be probed in a second step.
+    // A fenced node may rejoin or be probed in a second transition.
     for _ in 0..2 {
         doc = carried_out(folder.path(), &doc);
     }
@@ -97,8 +95,8 @@ proptest! {
     }
 }
 
-/// The group must wait for ever: `r1`, with which it has to run, waits for a clone that is
-/// stopped. Its markers are planned all the same.
+/// The group is blocked: it is colocated with `r1`, which waits for a stopped clone. Its pseudo-actions are
+/// still planned.
 #[test]
 fn a_plan_may_have_markers_of_a_group_that_cannot_start() {
     let cluster = "

@@ -1,4 +1,4 @@
-//! Commands whose reader goes away, as `head` does.
+//! Commands whose reader closes the pipe early, as `head` does.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 
-/// Standard output or error that nobody reads any more.
+/// A pipe whose read end is closed.
 fn closed() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

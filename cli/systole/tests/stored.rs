@@ -67,7 +67,7 @@ fn configuration(cib: &Doc) -> String {
     format!("{version:?}\n{}", root.child("configuration").unwrap().to_xml(Style::Pretty))
 }
 
-/// What the recorded daemon answered just before it was killed.
+/// The CIB that the recorded daemon returned just before it was killed.
 fn expected(release: &Path) -> Doc {
     Doc::parse(&read(release.join("expected-cib.xml"))).unwrap()
 }
@@ -150,7 +150,7 @@ impl Node {
 
     fn stop(&mut self) {
         let pid = i32::try_from(self.daemon.as_ref().unwrap().id()).unwrap();
-        // SAFETY: no pointers are passed, and the child has not been reaped, so the id is its own.
+        // SAFETY: no pointers are passed, and the child has not been reaped, so its pid has not been reused.
         assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
         // `wait` fails if the daemon exits while it is still registered.
         let mut child = Killed(self.daemon.take().unwrap());
@@ -176,7 +176,7 @@ impl Drop for Killed {
 impl Drop for Node {
     fn drop(&mut self) {
         drop(self.daemon.take().map(Killed));
-        // The test harness shows it if the test fails.
+        // The test harness shows this output on failure.
         println!("{}", fs::read_to_string(self.dir.path().join("log")).unwrap_or_default());
     }
 }
@@ -239,7 +239,7 @@ fn a_daemon_continues_from_each_release() {
 
 fn continue_from(release: &Path) {
     let mut node = Node::of(release);
-    // Incarnations follow the clock. Only one in the future shows that the stored one is read.
+    // Incarnations follow the clock, so only a future value proves that the stored one is read.
     let mut old_ring = numbers(&read(node.state.join("ring/ring-state")));
     old_ring[1] *= 2;
     let words: Vec<_> = old_ring.iter().map(u64::to_string).collect();
@@ -295,7 +295,7 @@ fn continue_from(release: &Path) {
     assert_eq!(numbers(&read(run.join(RUN.marker))), [u64::from(RUN.version)]);
 }
 
-/// A node can be rolled back as long as the format version is that of the earlier release.
+/// A node can be rolled back as long as the format version matches the earlier release.
 #[test]
 fn the_writers_reproduce_the_files_of_release_0_1_0() {
     assert_eq!(STATE.version, 2, "compare with the first release that writes the new format");

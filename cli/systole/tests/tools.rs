@@ -1,10 +1,9 @@
-//! What Pacemaker's tools and the verbs of `systole` do without a cluster, as transcripts in `tools/` and
-//! `verbs/`.
+//! Transcript tests, in `tools/` and `verbs/`, of Pacemaker's tools and the `systole` verbs without a
+//! cluster.
 //!
-//! A transcript begins with what it shows. `--- NAME` begins a file, which ends with `---`. A line
-//! after `$` is a command for the shell, run with the tools first in `PATH` in a folder with these
-//! files; what it prints follows, with its exit status in brackets unless that is 0.
-//! `UPDATE_EXPECT=1` writes the output again.
+//! A transcript starts with a description. `--- NAME` starts a file, which ends with `---`. A line after `$`
+//! is a shell command, run in a directory with these files and with the tools first in `PATH`. Its output
+//! follows, with any non-zero exit status in brackets. `UPDATE_EXPECT=1` rewrites the output.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,7 +14,7 @@ use std::process::Command;
 
 const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 
-/// A folder with the tools under their names.
+/// A directory with the tools under their names.
 fn tools() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let names = Command::new(SYSTOLE).arg("--tool-names").output().unwrap().stdout;
@@ -25,7 +24,7 @@ fn tools() -> tempfile::TempDir {
     folder
 }
 
-/// What a command prints, and its exit status if it fails.
+/// A command's output, and its exit status if it fails.
 fn run(command: &str, folder: &Path, tools: &Path) -> String {
     let done = Command::new("sh")
         .args(["-c", &format!("exec 2>&1; {command}")])
@@ -47,7 +46,7 @@ fn run(command: &str, folder: &Path, tools: &Path) -> String {
     }
 }
 
-/// The transcript with what the commands print now.
+/// Reruns a transcript and returns it with the current output.
 fn replay(transcript: &str, tools: &Path) -> String {
     let folder = tempfile::tempdir().unwrap();
     let (mut text, mut file, mut in_output) = (String::new(), None, false);

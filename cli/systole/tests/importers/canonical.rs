@@ -1,11 +1,11 @@
-//! A configuration in a form in which equivalent ones are equal.
+//! Canonical form of a configuration, for comparing equivalent ones.
 
 use cib_xml::{Doc, Node};
 
-/// Elements whose id means something. Those of all others are generated, and each tool does that differently.
+/// Elements with meaningful ids. All other ids are generated, differently by each tool.
 const NAMED: [&str; 7] =
     ["primitive", "template", "group", "clone", "tag", "obj_ref", "resource_ref"];
-/// Elements that mean nothing if they are empty.
+/// Elements that can be ignored when empty.
 const CONTAINERS: [&str; 4] =
     ["instance_attributes", "meta_attributes", "utilization", "operations"];
 const DEFAULTS: [(&str, &str); 5] = [

@@ -73,7 +73,7 @@ pub(crate) fn file(random: &mut Random) -> String {
     text
 }
 
-/// Commands, of which some are repeated or create what the cluster has.
+/// Commands, some of which are repeated or create existing objects.
 pub(crate) fn script(random: &mut Random) -> String {
     let mut script = "#!/bin/bash\nTEXT='two words'\ncrm -F configure <<'END'\n".to_owned();
     let others: Vec<&str> = (0..14).map(|_| random.pick(&OTHERS)).collect();

@@ -21,7 +21,7 @@ const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 /// Where `cargo xtask test --full` unpacks Debian's packages.
 const UNPACKED: &str = "/var/cache/systole-tests";
 
-/// What the cluster has before each script.
+/// The cluster's initial CIB for each script.
 const CIB: &str = r#"<cib validate-with="pacemaker-3.9" crm_feature_set="3.15.0" admin_epoch="0" epoch="1" num_updates="0">
 <configuration><crm_config><cluster_property_set id="cib-bootstrap-options">
 <nvpair id="no-fencing" name="stonith-enabled" value="false"/></cluster_property_set></crm_config>
@@ -103,7 +103,7 @@ impl Workspace {
         workspace
     }
 
-    /// Runs a program, and returns whether it succeeded and what it printed.
+    /// Runs a program; returns whether it succeeded, and its output.
     fn run(&self, program: &str, arguments: &[&str]) -> (bool, String) {
         let root = self.directory.path();
         let modules =
@@ -128,8 +128,8 @@ impl Workspace {
         )
     }
 
-    /// Has `real` apply the file `script` to `real.xml`, and imports it into `own.xml`. Returns a report if the results
-    /// differ.
+    /// Applies the file `script` to `real.xml` with `real`, and imports it into `own.xml`. Returns a report
+    /// if the results differ.
     fn compare(&self, script: &str, real: impl Fn(&Workspace) -> String) -> Option<String> {
         let path = |name: &str| self.directory.path().join(name);
         for (name, text) in [("script", script), ("real.xml", CIB), ("own.xml", CIB), ("calls", "")]

@@ -1,5 +1,5 @@
-//! Scripts for pcs. There are few names, so commands repeat, collide and refer to what the cluster has. Some are
-//! invalid, and must be left out exactly when pcs refuses them.
+//! Generates pcs scripts. The name pool is small, so commands repeat, collide and refer to existing objects.
+//! Some are invalid, and must be skipped exactly when pcs rejects them.
 
 use crate::random::Random;
 
@@ -54,7 +54,7 @@ const COMMANDS: [&str; 24] = [
     "tag create «front¦back» «a¦shop» «b¦solo»",
 ];
 
-/// How a command is written in a script.
+/// Ways to write a command in a script.
 const FORMS: [&str; 8] = [
     "pcs %C\n",
     "pcs %C\n",

@@ -1,5 +1,5 @@
-//! Checks results against the published schema, with the keywords that it uses. It is stricter than readers
-//! of results should be: a property that is not described is wrong.
+//! Validates results against the published schema, supporting only the keywords that it uses. Stricter than
+//! clients should be: undeclared properties are errors.
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ impl Schema {
         self.0["$defs"].get(name)
     }
 
-    /// Panics if the result of a command differs from what the schema says.
+    /// Panics if a command's result does not match the schema.
     #[track_caller]
     pub(crate) fn check(&self, command: &str, result: &Value) {
         // Arguments follow the verb.
