@@ -8,14 +8,14 @@ use fence_agents_ipmi::{CipherSuite, Secret};
 
 use crate::Error;
 
-/// The address plan has room for this many hosts.
+/// Maximum number of hosts in the address plan.
 pub(crate) const HOSTS_MAX: usize = 90;
 
-/// All hosts.
+/// Configuration of all hosts.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The folder for the hosts' disks and logs; created if it is missing. It must not be below
-    /// `/run`, which each host has for itself.
+    /// Directory for the hosts' disks and logs; created if missing. Must not be below `/run`, which is
+    /// private to each host.
     pub work: PathBuf,
     /// The hosts; the first is host 1.
     pub hosts: Vec<HostConfig>,
@@ -26,30 +26,27 @@ pub struct Config {
 /// Credentials of the built-in BMCs.
 #[derive(Debug, Clone)]
 pub struct BmcSettings {
-    /// User name.
     pub user: String,
-    /// Password.
     pub password: Secret,
     /// Cipher suites the BMCs accept.
     pub suites: Vec<CipherSuite>,
 }
 
-/// One host.
+/// Configuration of one host.
 #[derive(Debug, Clone)]
 pub struct HostConfig {
-    /// Host name, also the name of its folder.
+    /// Host name, also used as its directory name.
     pub name: String,
-    /// The command that process 1 starts when the host is powered on; empty for none. A name
-    /// without a slash is searched for in the `PATH` of `env`.
+    /// The command that PID 1 starts at power-on; empty for none. A name without a slash is looked up in the
+    /// `PATH` of `env`.
     pub command: Vec<OsString>,
-    /// The command replaces process 1 of the host, as an init system does.
+    /// Whether the command replaces PID 1, like an init system.
     pub command_is_init: bool,
     /// Environment of the command and of everything run on the host.
     pub env: Vec<(OsString, OsString)>,
-    /// Persistent folders of the host, such as `/var/lib/pacemaker`. Each is kept below the host's
-    /// folder.
+    /// Persistent directories, such as `/var/lib/pacemaker`. Each is stored below the host's directory.
     pub persistent: Vec<PathBuf>,
-    /// Files that replace those of the machine: path on the host, path of the content.
+    /// Files mounted over the machine's, as path on the host and source path.
     pub files: Vec<(PathBuf, PathBuf)>,
     /// Whether the host has a BMC (if the configuration has any).
     pub has_bmc: bool,

@@ -21,27 +21,25 @@ const OUTPUT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The result of a command.
 #[derive(Debug, Clone)]
 pub struct Output {
-    /// How it ended; `None` if it was killed after its timeout.
+    /// `None` if the command was killed on timeout.
     pub status: Option<ExitStatus>,
-    /// Its standard output.
     pub stdout: String,
-    /// Its error output.
     pub stderr: String,
 }
 
 impl Output {
-    /// Whether it exited with 0.
+    /// Whether the command exited with status 0.
     pub fn success(&self) -> bool {
         self.status.is_some_and(|status| status.success())
     }
 
-    /// Its exit code, if it ended by itself.
+    /// The exit code, if the command exited normally.
     pub fn code(&self) -> Option<i32> {
         self.status.and_then(|status| status.code())
     }
 }
 
-/// Starts a command on the host whose process 1 is `init`, as a child of that process 1.
+/// Starts a command as a child of the host's PID 1, `init`.
 pub(crate) fn spawn(
     init: i32,
     env: &[(OsString, OsString)],
@@ -52,11 +50,11 @@ pub(crate) fn spawn(
     Ok(())
 }
 
-/// Starts a command in all namespaces of the host whose process 1 is `init`.
+/// Starts a command in all namespaces of the host whose PID 1 is `init`.
 ///
-/// A namespace ends only once its last process has been reaped, and only we can reap our own
-/// children. So a command that keeps running unattended must not be a child of ours: with
-/// `detached`, a second fork makes process 1 of the host its parent.
+/// A namespace is destroyed only once its last process has been reaped, and only this process can reap its
+/// children. An unattended command therefore must not be our child: with `detached`, a double fork reparents
+/// it to the host's PID 1.
 pub(crate) fn start(
     init: i32,
     env: &[(OsString, OsString)],
@@ -81,8 +79,7 @@ pub(crate) fn start(
             Ok((File::open(&path).context(|| format!("open {path}"))?, flag))
         };
         let namespaces = kinds.into_iter().map(open).collect::<Result<Vec<_>, Error>>()?;
-        // A mount namespace can only be entered by a process that shares its root folder with no
-        // other.
+        // Entering a mount namespace requires an unshared root directory.
         unshare(CloneFlags::CLONE_FS).context(|| "leave the shared root folder".into())?;
         for (file, flag) in &namespaces {
             setns(file.as_fd(), *flag).context(|| "enter the host's namespaces".into())?;
@@ -105,7 +102,7 @@ pub(crate) fn start(
     })
 }
 
-/// Forks again and ends the process in between.
+/// Forks again and exits the intermediate process.
 fn detach() -> io::Result<()> {
     // SAFETY: between fork and exec, and only makes system calls.
     match unsafe { libc::fork() } {
@@ -115,12 +112,12 @@ fn detach() -> io::Result<()> {
             unsafe { libc::setsid() };
             Ok(())
         }
-        // SAFETY: ends this process at once.
+        // SAFETY: exits this process immediately.
         _ => unsafe { libc::_exit(0) },
     }
 }
 
-/// Collects the output of a command until it exits or its timeout is over.
+/// Collects a command's output until it exits or times out.
 pub(crate) fn collect(mut child: Child, timeout: Duration) -> Result<Output, Error> {
     let deadline = Instant::now() + timeout;
     let mut streams = [
@@ -129,7 +126,7 @@ pub(crate) fn collect(mut child: Child, timeout: Duration) -> Result<Output, Err
     ];
     let mut open = [streams[0].is_some(), streams[1].is_some()];
     let mut status = None;
-    // The output ends when the command and all children that hold the pipes have ended.
+    // EOF arrives only when the command and all children that hold the pipes have exited.
     while status.is_none() || open != [false; 2] {
         status = match status {
             None => child.try_wait().context(|| "wait for a command".into())?,
@@ -140,9 +137,9 @@ pub(crate) fn collect(mut child: Child, timeout: Duration) -> Result<Output, Err
             break;
         }
         let pause = match status {
-            // Once the command itself has ended, only output that is already there is read.
+            // After the command has exited, read only buffered output.
             Some(_) => 0,
-            // A command closes its output a moment before it has ended, which wakes nobody up.
+            // A command closes its pipes just before it exits, and the exit does not wake `poll`.
             None if open == [false; 2] => 1,
             None => left.as_millis().clamp(1, 20) as u16,
         };
@@ -209,7 +206,7 @@ fn read_fd(fd: i32, buffer: &mut [u8]) -> io::Result<usize> {
     usize::try_from(length).map_err(|_| io::Error::last_os_error())
 }
 
-/// All processes of the host whose process 1 is `init`, as the caller sees them.
+/// All processes of the host whose PID 1 is `init`, by pid in the caller's namespace.
 pub(crate) fn processes(init: i32) -> Vec<i32> {
     let namespace = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
     let Some(own) = namespace(&init.to_string()) else { return Vec::new() };

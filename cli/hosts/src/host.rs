@@ -22,20 +22,19 @@ use crate::namespace::{NetworkNamespace, on_thread};
 use crate::switch::Switch;
 use crate::{Context, Error, mounts};
 
-/// A host, on or off.
 pub(crate) struct Host {
     pub(crate) config: HostConfig,
     pub(crate) number: u8,
     pub(crate) plan: Plan,
     pub(crate) folder: PathBuf,
-    /// The partition that it belongs to.
+    /// The host's network partition.
     pub(crate) group: usize,
     running: Option<Running>,
 }
 
 struct Running {
     init: i32,
-    /// The host ends when this is closed.
+    /// Closing this pipe terminates the host.
     _life: OwnedFd,
 }
 
@@ -44,17 +43,17 @@ impl Host {
         Self { config, number, plan: Plan::new(number), folder, group: 0, running: None }
     }
 
-    /// The process id of process 1, as its creator sees it; `None` if the host is off. A host whose
-    /// process 1 ended by itself is off from then on; one that reboots is off for a moment.
+    /// The pid of the host's init in the creator's namespace; `None` if the host is off. A host stays off
+    /// after its init exits, and is briefly off during a reboot.
     pub(crate) fn init(&self) -> Option<i32> {
         self.running.as_ref().map(|running| running.init).filter(|init| is_alive(*init))
     }
 
-    /// Whether process 1 was `init` and has ended because the host rebooted: after `reboot(2)`, a
-    /// PID namespace reports the signal SIGHUP to its creator.
+    /// Whether `init` was the host's PID 1 and exited because of a reboot: after `reboot(2)`, a PID namespace
+    /// reports SIGHUP to its creator.
     pub(crate) fn restarts(&self, init: i32) -> bool {
         let ours = self.running.as_ref().is_some_and(|running| running.init == init);
-        // The process remains a zombie, and keeps its process id, until the power is switched.
+        // The process stays a zombie, which reserves its pid, until the next power change.
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         let ended = || waitid(Id::Pid(Pid::from_raw(init)), flags);
         ours && matches!(ended(), Ok(WaitStatus::Signaled(_, Signal::SIGHUP, _)))
@@ -64,7 +63,7 @@ impl Host {
         if self.init().is_some() {
             return Ok(());
         }
-        // Cleans up after a host that has halted by itself.
+        // Clean up after a host that halted on its own.
         self.power_off(switch)?;
         let started = on_thread(|| self.start(switch));
         match started {
@@ -140,7 +139,7 @@ impl Host {
         Ok(())
     }
 
-    /// The command with its absolute path, in the form that the system call takes.
+    /// The command with its absolute path, in the form that `execve` takes.
     fn command(&self) -> Result<Option<InitCommand>, Error> {
         let Some(program) = self.config.command.first() else { return Ok(None) };
         let path = find_program(program, &self.config.env)?;
@@ -160,13 +159,13 @@ impl Host {
         }))
     }
 
-    /// Cuts the power: first unplugs the cables, so that nothing on the host can respond any more,
-    /// then kills process 1 and with it everything else. Returns when all processes are gone.
+    /// Cuts the power: disconnects the network first, so that the host stops responding, then kills PID 1 and
+    /// with it all other processes. Returns when all are gone.
     pub(crate) fn power_off(&mut self, switch: &mut Switch) -> Result<(), Error> {
         switch.disconnect(self.number)?;
         if let Some(running) = self.running.take() {
             let init = Pid::from_raw(running.init);
-            // It may just have ended by itself.
+            // The process may have just exited.
             let _ = kill(init, Signal::SIGKILL);
             let _ = waitpid(init, None);
             let _ = std::fs::remove_file(self.process_file());
@@ -178,7 +177,7 @@ impl Host {
         self.folder.join("process-1")
     }
 
-    /// Allows a later run to find what this one may leave behind.
+    /// Records the pid, so that a later run can clean up after this one.
     fn note_process(&self) {
         if let Some(init) = self.init()
             && let Some(started) = start_time(init)
@@ -187,14 +186,14 @@ impl Host {
         }
     }
 
-    /// Kills process 1 of a host that an earlier run has left behind.
+    /// Kills a host's PID 1 left over from an earlier run.
     pub(crate) fn sweep(&self) {
         let Ok(text) = std::fs::read_to_string(self.process_file()) else { return };
         let mut words = text.split_whitespace();
         let (Some(Ok(pid)), Some(started)) = (words.next().map(str::parse), words.next()) else {
             return;
         };
-        // Process ids are reused; the start time tells whether it is the same process.
+        // Pids are reused, so compare the start time as well.
         if start_time(pid).as_deref() == Some(started) {
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
@@ -202,15 +201,15 @@ impl Host {
     }
 }
 
-/// Allows waiting for the end of a process without taking its exit status from its parent.
+/// A pidfd, for waiting for a process to exit without reaping it.
 pub(crate) struct ProcessHandle(OwnedFd);
 
 impl ProcessHandle {
     pub(crate) fn open(pid: i32) -> Result<Self, Error> {
-        // SAFETY: a system call with numbers only.
+        // SAFETY: the system call takes only integers.
         let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
         match i32::try_from(fd) {
-            // SAFETY: the kernel has just made this descriptor for us.
+            // SAFETY: the kernel just returned this descriptor, so we own it.
             Ok(fd) if fd >= 0 => Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) })),
             _ => Err(Error::system("watch process 1", nix::errno::Errno::last())),
         }

@@ -1,4 +1,4 @@
-//! All hosts together.
+//! The set of simulated hosts.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -30,7 +30,7 @@ const BMC_PORT: u16 = 623;
 
 /// The hosts on this machine. Dropping this powers all of them off.
 pub struct Hosts {
-    // The BMCs' threads end before the hosts do.
+    // Declared first, so that the BMC threads stop before the hosts.
     bmcs: Vec<Option<BmcServer>>,
     inner: Arc<Inner>,
     work: PathBuf,
@@ -38,8 +38,8 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Creates the switch and the BMCs; all hosts are off. Kills whatever an earlier run has left
-    /// behind in the same work folder.
+    /// Creates the switch and the BMCs; all hosts are off. Kills leftovers of an earlier run in the same work
+    /// directory.
     pub fn new(config: Config) -> Result<Self, Error> {
         config.check()?;
         fs::create_dir_all(&config.work).context(|| format!("make {}", config.work.display()))?;
@@ -121,13 +121,13 @@ impl Hosts {
         Ok(Plan::new(self.at(name)? as u8 + 1).bmc_ip())
     }
 
-    /// The folder of a host: `console.log` contains the output of its command, `disk/` the
-    /// persistent folders.
+    /// A host's directory: `console.log` contains the output of its command, `disk/` the persistent
+    /// directories.
     pub fn folder(&self, name: &str) -> Result<PathBuf, Error> {
         Ok(self.work.join(&self.inner.names[self.at(name)?]))
     }
 
-    /// Where a persistent folder of a host is kept on the machine.
+    /// Location on the machine of a host's persistent directory.
     pub fn disk(&self, name: &str, path: &Path) -> Result<PathBuf, Error> {
         Ok(crate::mounts::disk_folder(&self.folder(name)?, path))
     }
@@ -152,18 +152,17 @@ impl Hosts {
         self.inner.power_off(self.at(name)?, "operator")
     }
 
-    /// The same, and records in the power log who did it.
+    /// Switches the power, and records the initiator in the power log.
     pub fn set_power(&self, name: &str, on: bool, by: &str) -> Result<(), Error> {
         let at = self.at(name)?;
         if on { self.inner.power_on(at, by) } else { self.inner.power_off(at, by) }
     }
 
-    /// The power log.
     pub fn power_log(&self) -> PowerLog {
         self.inner.log.clone()
     }
 
-    /// Makes a host's BMC misbehave, or work normally again.
+    /// Injects a fault into a host's BMC, or clears it.
     pub fn set_bmc_fault(&self, name: &str, fault: BmcFault) -> Result<(), Error> {
         match &self.bmcs[self.at(name)?] {
             Some(bmc) => bmc.handle().set_fault(fault),
@@ -172,19 +171,18 @@ impl Hosts {
         Ok(())
     }
 
-    /// Process 1 of a host that is on, as this process numbers it. Only this one lives as long as the host.
+    /// The pid of a running host's init, in this process's namespace. Only init lives as long as the host.
     pub fn init(&self, name: &str) -> Result<i32, Error> {
         let init = lock(&self.inner.hosts[self.at(name)?]).init();
         init.ok_or_else(|| Error::Off(name.to_owned()))
     }
 
-    /// Where the machine sees the root folder of a host, until that is switched off.
+    /// Path on the machine to a host's root directory; valid until power-off.
     pub fn root(&self, name: &str) -> Result<PathBuf, Error> {
         Ok(format!("/proc/{}/root", self.init(name)?).into())
     }
 
-    /// The network namespace of a host that is on. The handle keeps it alive even when the host
-    /// is switched off, but without its cables.
+    /// The network namespace of a running host. The handle keeps it alive after power-off, but disconnected.
     pub fn network(&self, name: &str) -> Result<NetworkNamespace, Error> {
         NetworkNamespace::of_process(self.init(name)?)
     }
@@ -199,14 +197,14 @@ impl Hosts {
         lock(&self.inner.switch).spawn(command)
     }
 
-    /// Gives the switch a BMC's address, for a BMC that is not ours.
+    /// Adds a BMC address to the switch, for an external BMC.
     pub fn add_bmc_address(&self, name: &str) -> Result<Ipv4Addr, Error> {
         let ip = self.bmc_address(name)?;
         lock(&self.inner.switch).add_bmc_address(ip)?;
         Ok(ip)
     }
 
-    /// Runs a command on a host and collects its output; kills it when `timeout` is over.
+    /// Runs a command on a host and collects its output; kills it after `timeout`.
     pub fn exec<S: AsRef<OsStr>>(
         &self,
         name: &str,
@@ -218,8 +216,8 @@ impl Hosts {
         exec::collect(exec::start(init, &env, &command, Stdio::piped, false)?, timeout)
     }
 
-    /// Starts a command on a host without waiting for it, and discards its output. It is an
-    /// ordinary process of the host: it ends by `signal`, or together with the host.
+    /// Starts a background command on a host and discards its output. It is an ordinary process of the host,
+    /// terminated by `signal` or with the host.
     pub fn spawn<S: AsRef<OsStr>>(&self, name: &str, command: &[S]) -> Result<(), Error> {
         let (init, env) = self.init_and_env(name)?;
         let command: Vec<&OsStr> = command.iter().map(AsRef::as_ref).collect();
@@ -232,22 +230,22 @@ impl Hosts {
         Ok((init, host.config.env.clone()))
     }
 
-    /// All processes of a host with their command lines, as this process numbers them. Their order says
-    /// nothing about their age, as process ids wrap around.
+    /// All processes of a host with their command lines, by pid in this process's namespace. The order does
+    /// not reflect age, because pids wrap around.
     pub fn processes(&self, name: &str) -> Result<Vec<(i32, String)>, Error> {
         let pids = exec::processes(self.init(name)?);
         Ok(pids.into_iter().map(|pid| (pid, exec::command_line(pid))).collect())
     }
 
-    /// Sends a signal to each process of the host (except process 1) whose command line contains
-    /// `part`. Returns how many there were.
+    /// Signals each process of the host, except PID 1, whose command line contains `part`. Returns their
+    /// number.
     pub fn signal(&self, name: &str, part: &str, signal: Signal) -> Result<usize, Error> {
         let init = self.init(name)?;
         let mut count = 0;
         for (pid, line) in self.processes(name)? {
             if pid != init && line.contains(part) {
                 let sent = kill(Pid::from_raw(pid), signal);
-                // It may have ended since it was listed.
+                // The process may have exited since it was listed.
                 if sent != Err(Errno::ESRCH) {
                     sent.context(|| format!("signal process {pid}"))?;
                     count += 1;
@@ -261,8 +259,7 @@ impl Hosts {
     pub fn freeze(&self, name: &str) -> Result<(), Error> {
         let init = self.init(name)?;
         let mut stopped = Vec::new();
-        // A process may start another one while this goes through the list; once all are stopped,
-        // none can.
+        // Processes can fork during the iteration, so repeat until all are stopped.
         loop {
             let found = exec::processes(init);
             let new: Vec<i32> = found.into_iter().filter(|pid| !stopped.contains(pid)).collect();
@@ -280,9 +277,8 @@ impl Hosts {
         Ok(())
     }
 
-    /// Partitions the cluster's network: hosts can only communicate within their group, and hosts
-    /// in no group form one of their own. The network of the BMCs is not affected. Replaces an
-    /// earlier partition.
+    /// Partitions the cluster network: hosts can communicate only within their group, and unlisted hosts form
+    /// another group. The BMC network is unaffected. Replaces any earlier partition.
     pub fn partition(&self, groups: &[&[&str]]) -> Result<(), Error> {
         let mut assignment = vec![0; self.inner.names.len()];
         for (group, members) in (1..).zip(groups) {
@@ -313,7 +309,7 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        // The BMCs end first: none of them may power a host on again.
+        // Stop the BMCs first, so that none can power a host on again.
         self.bmcs.clear();
         for at in 0..self.inner.hosts.len() {
             let _ = self.inner.power_off(at, "end of the run");
@@ -321,14 +317,14 @@ impl Drop for Hosts {
     }
 }
 
-/// Processes may have ended already.
+/// Ignores processes that have already exited.
 fn signal_each(pids: &[i32], signal: Signal) {
     for pid in pids {
         let _ = kill(Pid::from_raw(*pid), signal);
     }
 }
 
-/// Only one run may use a folder at a time.
+/// Only one run may use a directory at a time.
 fn lock_folder(work: &Path) -> Result<Flock<File>, Error> {
     let path = work.join("lock");
     let file = File::create(&path).context(|| format!("open {}", path.display()))?;

@@ -1,11 +1,10 @@
-//! Process 1 of a host.
+//! PID 1 of a host.
 //!
-//! It starts the host's command, or is replaced by it if that is an init system.
+//! Starts the host's command, or execs it if it is an init system.
 //!
-//! It is a fork of the process that makes the hosts, from a thread that already is in the host's
-//! namespaces, and never returns. The other threads do not exist in it and may have held any
-//! lock at the fork, so it allocates nothing and takes no lock: system calls only, with
-//! everything they need prepared before.
+//! PID 1 is forked from a thread that is already in the host's namespaces, and never returns. Other threads
+//! do not exist in the child and may have held any lock at the fork, so the child must not allocate or lock.
+//! It only makes system calls, with arguments prepared before the fork.
 
 use std::ffi::CString;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
@@ -16,36 +15,36 @@ use nix::unistd::{ForkResult, fork};
 
 use crate::{Context, Error};
 
-/// The command process 1 starts.
+/// The command that PID 1 starts.
 pub(crate) struct InitCommand {
-    /// Absolute.
+    /// Absolute path.
     pub(crate) path: CString,
-    /// The first is the name the command is started by.
+    /// Includes `argv[0]`.
     pub(crate) arguments: Vec<CString>,
     /// `NAME=VALUE` each.
     pub(crate) environment: Vec<CString>,
 }
 
-/// Everything that process 1 needs, prepared before the fork.
+/// Everything that PID 1 needs, prepared before the fork.
 pub(crate) struct InitPlan<'a> {
     pub(crate) command: Option<InitCommand>,
-    /// Whether the command replaces process 1.
+    /// Whether the command replaces PID 1.
     pub(crate) command_is_init: bool,
-    /// The read end of a pipe that is closed when the creator ends.
+    /// Read end of a pipe that closes when the creator exits.
     pub(crate) life: BorrowedFd<'a>,
-    /// The write end of the pipe on which process 1 reports with one byte that the host is up.
+    /// Write end of the pipe on which PID 1 signals readiness with one byte.
     pub(crate) ready: BorrowedFd<'a>,
-    /// Where the command's output goes.
+    /// Destination of the command's output.
     pub(crate) console: BorrowedFd<'a>,
 }
 
-/// The reports of process 1 through `ready`.
+/// Status bytes that PID 1 writes to `ready`.
 pub(crate) const READY: u8 = b'R';
-/// Ready, but `/proc` is still that of the machine: mounting another one was refused.
+/// Ready, but with the machine's `/proc`, because mounting a new one was denied.
 pub(crate) const READY_WITHOUT_PROC: u8 = b'P';
 
-/// Makes process 1 out of the calling thread, which must already have left for a new PID
-/// namespace for its children. Returns its process number as the caller sees it.
+/// Forks PID 1 from the calling thread, which must already have unshared its PID namespace. Returns the pid
+/// in the caller's namespace.
 pub(crate) fn start(plan: &InitPlan<'_>) -> Result<i32, Error> {
     let null_terminated = |list: &[CString]| -> Vec<*const libc::c_char> {
         list.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect()
@@ -62,14 +61,14 @@ pub(crate) fn start(plan: &InitPlan<'_>) -> Result<i32, Error> {
         ready: plan.ready.as_raw_fd(),
         console: plan.console.as_raw_fd(),
     };
-    // SAFETY: the child only runs `RawPlan::run`, which makes nothing but system calls.
+    // SAFETY: the child only runs `RawPlan::run`, which only makes system calls.
     match unsafe { fork() }.context(|| "start process 1 of a host".into())? {
         ForkResult::Parent { child } => Ok(child.as_raw()),
         ForkResult::Child => raw.run(),
     }
 }
 
-/// The plan as pointers and numbers that stay valid in the child.
+/// The plan as raw pointers and integers that stay valid in the child.
 struct RawPlan {
     path: *const libc::c_char,
     arguments: *const *const libc::c_char,
@@ -82,8 +81,8 @@ struct RawPlan {
 
 impl RawPlan {
     fn run(&self) -> ! {
-        // SAFETY: system calls on descriptors of our own and on memory prepared before the fork,
-        // of which the child has its copy.
+        // SAFETY: system calls on owned descriptors and on the child's copy of memory prepared before the
+        // fork.
         unsafe {
             libc::setsid();
             libc::umask(0o022);
@@ -118,16 +117,16 @@ impl RawPlan {
 
     unsafe fn say_ready(&self, mounted: bool) {
         let word = if mounted { READY } else { READY_WITHOUT_PROC };
-        // SAFETY: a descriptor of our own and a local byte.
+        // SAFETY: an owned descriptor and a local byte.
         unsafe {
             libc::write(self.ready, (&raw const word).cast(), 1);
             libc::close(self.ready);
         }
     }
 
-    /// Becomes the command.
+    /// Execs the command.
     unsafe fn execute(&self) -> ! {
-        // SAFETY: the lists end with null and were prepared before the fork.
+        // SAFETY: the lists are null-terminated and were prepared before the fork.
         unsafe {
             libc::execve(self.path, self.arguments, self.environment);
             say(b"host: the command cannot be started\n");
@@ -135,11 +134,10 @@ impl RawPlan {
         }
     }
 
-    /// Replaces process 1 by the command. A child remains, which ends the host when the creator
-    /// ends.
+    /// Execs the command as PID 1, leaving a child that terminates the host when the creator exits.
     unsafe fn hand_over(&self, mounted: bool) -> ! {
-        // SAFETY: system calls on own descriptors and local memory. `reboot` ends the namespace
-        // that it is called in and not the machine, because process 1 is ours.
+        // SAFETY: system calls on owned descriptors and local memory. `reboot` terminates only the calling
+        // namespace, not the machine, because we are its PID 1.
         unsafe {
             if libc::getpid() != 1 {
                 say(b"host: not the first process of its namespace\n");
@@ -159,8 +157,8 @@ impl RawPlan {
         }
     }
 
-    /// Closes all descriptors except the three standard ones and the two pipes; above all the
-    /// creator's ends of other hosts' pipes.
+    /// Closes all descriptors except stdio and the two pipes, in particular the creator's ends of other
+    /// hosts' pipes.
     unsafe fn close_everything_else(&self) {
         let (low, high) = (self.life.min(self.ready), self.life.max(self.ready));
         for (first, last) in [(3, low - 1), (low + 1, high - 1), (high + 1, i32::MAX)] {
@@ -171,9 +169,9 @@ impl RawPlan {
         }
     }
 
-    /// Reaps orphans until the creator is gone. When process 1 ends, so does the whole namespace.
+    /// Reaps orphans until the creator exits. When PID 1 exits, the whole namespace terminates.
     unsafe fn live(&self, children: RawFd) -> ! {
-        // SAFETY: system calls on own descriptors and local memory.
+        // SAFETY: system calls on owned descriptors and local memory.
         unsafe {
             let mut wait = [
                 libc::pollfd { fd: self.life, events: libc::POLLIN, revents: 0 },

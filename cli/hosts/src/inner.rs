@@ -10,7 +10,7 @@ use crate::power_log::PowerLog;
 use crate::switch::Switch;
 use crate::{Context, Error, exec};
 
-/// What the BMC threads and the owner share. Lock order: a host before the switch.
+/// State shared by the BMC threads and the owner. Lock order: host before switch.
 pub(crate) struct Inner {
     pub(crate) switch: Mutex<Switch>,
     pub(crate) hosts: Vec<Mutex<Host>>,
@@ -55,8 +55,8 @@ impl Inner {
         started.map(drop).context(|| "start a thread".into())
     }
 
-    /// Process 1 of a host has ended. If that was a reboot, and nobody has cut the power since, the
-    /// host starts again.
+    /// Handles the exit of a host's PID 1: restarts the host if it rebooted and has not been powered off
+    /// since.
     fn restarted(self: &Arc<Self>, at: usize, init: i32) {
         if !lock(&self.hosts[at]).restarts(init) {
             return;
@@ -89,7 +89,7 @@ impl Inner {
         }
     }
 
-    /// No processes other than process 1 are running on the host.
+    /// Whether PID 1 is the only process on the host.
     pub(crate) fn is_idle(&self, at: usize) -> bool {
         self.processes(at).len() <= 1
     }

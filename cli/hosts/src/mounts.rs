@@ -1,4 +1,4 @@
-//! The files that a host sees. Runs in the new mount namespace of the host.
+//! A host's file system view. Runs in the host's new mount namespace.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,25 +22,25 @@ fn bind(from: &Path, at: &Path) -> Result<(), Error> {
         .context(|| format!("mount {} on {}", from.display(), at.display()))
 }
 
-/// Where a persistent folder's content is kept.
+/// Backing location of a persistent directory.
 pub(crate) fn disk_folder(host_folder: &Path, target: &Path) -> PathBuf {
     host_folder.join("disk").join(target.strip_prefix("/").unwrap_or(target))
 }
 
-/// Mounts the host's files: its own empty `/run` and `/dev/shm`, the persistent folders
-/// from its disk, single files over the machine's. Everything stays within this namespace.
+/// Mounts a private empty `/run` and `/dev/shm`, the persistent directories from the host's disk, and single
+/// files over the machine's. All mounts stay within this namespace.
 pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Error> {
-    // Nothing that is mounted from here on may appear on the machine.
+    // Keep the following mounts from propagating to the machine.
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)
         .context(|| "make the host's mounts private".into())?;
     let folders = config.persistent.iter().map(|target| (target, disk_folder(host_folder, target)));
     let mut folders: Vec<_> = folders.collect();
-    // A mount hides whatever is mounted below it, so outer folders come first.
+    // A mount hides any mounts below it, so mount outer directories first.
     folders.sort_by_key(|(target, _)| nearest(target).components().count());
     for (_, disk) in &folders {
         fs::create_dir_all(disk).context(|| format!("make {}", disk.display()))?;
     }
-    // The work folder may be inside a folder that is about to be covered.
+    // The work directory may be inside a directory that is about to be covered.
     let stash = Path::new("/dev/shm");
     tmpfs(stash, "mode=1777")?;
     let scratch = stash.join(".host");
@@ -71,13 +71,13 @@ pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Erro
     Ok(())
 }
 
-/// Creates folders that the machine lacks, without creating them there: the nearest existing parent
-/// is covered by an overlay, and the new folder created in that.
+/// Creates missing directories without modifying the machine, by covering the nearest existing parent with an
+/// overlay.
 struct Cover {
     scratch: PathBuf,
-    /// Folders that each host has for itself, with all their contents.
+    /// Directories that are private to the host, recursively.
     overlays: Vec<PathBuf>,
-    /// Folders that each host has for itself, except for their subfolders.
+    /// Directories that are private to the host, excluding their subdirectories.
     folders: Vec<PathBuf>,
 }
 
@@ -104,7 +104,7 @@ impl Cover {
     }
 }
 
-/// The folder itself, or its nearest existing parent.
+/// The directory itself, or its nearest existing parent.
 fn nearest(folder: &Path) -> &Path {
     folder.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"))
 }
@@ -129,8 +129,8 @@ fn overlay(over: &Path, scratch: &Path) -> Result<(), Error> {
     with(&layers).or_else(|_| with(&format!("{layers},userxattr"))).context(what)
 }
 
-/// For kernels that deny overlays to ordinary users: an empty folder, in which every entry of the
-/// original is mounted individually.
+/// Fallback for kernels that deny unprivileged overlays: an empty directory into which each original entry is
+/// mounted.
 fn cover_one_by_one(over: &Path, scratch: &Path) -> Result<(), Error> {
     let original = scratch.join("original");
     fs::create_dir_all(&original).context(|| format!("make {}", original.display()))?;
@@ -143,7 +143,7 @@ fn cover_one_by_one(over: &Path, scratch: &Path) -> Result<(), Error> {
         let made = if kind.is_dir() {
             fs::create_dir(&at)
         } else if kind.is_symlink() {
-            // A link is copied, not mounted.
+            // Symbolic links are copied, not mounted.
             let copied = fs::read_link(&from).and_then(|to| std::os::unix::fs::symlink(to, &at));
             copied.context(|| format!("copy the link {}", at.display()))?;
             continue;

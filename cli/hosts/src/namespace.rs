@@ -1,5 +1,5 @@
-//! Running code in other namespaces. A namespace belongs to a thread, so each visit takes place on
-//! a new thread that ends afterwards; the caller's namespaces never change.
+//! Runs code in other namespaces. Namespaces are per thread, so each call uses a temporary thread; the
+//! caller's namespaces never change.
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -22,19 +22,19 @@ pub(crate) fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 pub struct NetworkNamespace(Arc<File>);
 
 impl NetworkNamespace {
-    /// That of the calling thread.
+    /// The calling thread's network namespace.
     pub(crate) fn current() -> Result<Self, Error> {
         let file = File::open("/proc/thread-self/ns/net");
         Ok(Self(Arc::new(file.context(|| "open the network namespace".into())?)))
     }
 
-    /// That of a process.
+    /// The network namespace of process `pid`.
     pub(crate) fn of_process(pid: i32) -> Result<Self, Error> {
         let file = File::open(format!("/proc/{pid}/ns/net"));
         Ok(Self(Arc::new(file.context(|| format!("open the network namespace of {pid}"))?)))
     }
 
-    /// A new, empty one.
+    /// Creates an empty network namespace.
     pub(crate) fn create() -> Result<Self, Error> {
         on_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET).context(|| "make a network namespace".into())?;
@@ -46,12 +46,12 @@ impl NetworkNamespace {
         self.0.as_fd()
     }
 
-    /// Moves the calling thread there permanently. Only for threads created for this purpose.
+    /// Moves the calling thread into this namespace permanently. Only for dedicated threads.
     pub fn enter(&self) -> Result<(), Error> {
         setns(self.fd(), CloneFlags::CLONE_NEWNET).context(|| "enter a network namespace".into())
     }
 
-    /// Runs `work` in this namespace. Sockets that it opens stay there after the return.
+    /// Runs `work` in this namespace. Sockets that it opens remain in the namespace.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Error> {
         on_thread(|| {
             self.enter()?;

@@ -62,7 +62,7 @@ fn in_background(work: impl FnOnce() + Send + 'static) -> Result<(), PowerError>
     started.map(drop).map_err(|_| PowerError::Failed)
 }
 
-/// Asks all processes of the host to end, and cuts the power when they have or the time is up.
+/// Asks all processes of the host to exit, and cuts the power when they have, or on timeout.
 fn soft_shutdown(hosts: &Weak<Inner>, at: usize, by: &str) {
     let deadline = Instant::now() + SOFT_WAIT;
     let Some(first) = hosts.upgrade() else { return };

@@ -6,19 +6,18 @@ use std::time::{Instant, SystemTime};
 /// A change of a host's power.
 #[derive(Debug, Clone)]
 pub struct PowerEvent {
-    /// When, for measuring.
+    /// Monotonic time, for measurements.
     pub at: Instant,
-    /// When, for people.
+    /// Wall-clock time, for display.
     pub wall_clock: SystemTime,
-    /// Which host.
     pub host: String,
     /// The new state.
     pub on: bool,
-    /// Who did it: "BMC: power off", "operator".
+    /// The initiator, such as "BMC: power off" or "operator".
     pub by: String,
 }
 
-/// The log, shared.
+/// A shared handle to the log.
 #[derive(Debug, Clone, Default)]
 pub struct PowerLog(Arc<Mutex<Vec<PowerEvent>>>);
 

@@ -1,13 +1,12 @@
-//! Becoming root of a user namespace, for those who are not root.
+//! Lets an unprivileged user become root in a user namespace.
 
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};
 
 use crate::{Context, Error};
 
-/// Allows a process without root privileges to create namespaces: moves it to a user namespace in
-/// which it is root. Does nothing for root. It must be called before the process starts any thread,
-/// so at the very beginning of `main`.
+/// Moves an unprivileged process into a user namespace in which it is root, so that it can create namespaces.
+/// Does nothing for root. Call at the start of `main`, before any thread is spawned.
 pub fn become_root() -> Result<(), Error> {
     let (user, group) = (geteuid(), getegid());
     if user.is_root() {
@@ -17,7 +16,7 @@ pub fn become_root() -> Result<(), Error> {
         "make a user namespace (the machine may not allow it to ordinary users; try as root)"
             .to_owned()
     })?;
-    // The kernel requires this order: the group map is refused unless setgroups is given up first.
+    // The kernel requires this order: setgroups must be denied before the group map is written.
     for (file, text) in [
         ("setgroups", "deny".to_owned()),
         ("uid_map", format!("0 {user} 1")),

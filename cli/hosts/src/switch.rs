@@ -18,7 +18,7 @@ const MANAGEMENT_MAC: [u8; 6] = [0x02, 0x77, 0, 0, 1, 0xfe];
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The switch. Dropping it ends its thread, and with that everything that was started on it.
+/// The switch. Dropping it stops its thread, which kills all processes spawned from it.
 pub(crate) struct Switch {
     namespace: NetworkNamespace,
     netlink: Netlink,
@@ -31,7 +31,7 @@ fn port(number: u8, network: u8) -> String {
     format!("h{number}n{network}")
 }
 
-/// Name of the bridge for a group of hosts; group 0 is everybody's.
+/// Name of the bridge for a group of hosts; group 0 is the default.
 fn group_bridge(group: usize) -> String {
     if group == 0 { CLUSTER.to_owned() } else { format!("{CLUSTER}{group}") }
 }
@@ -42,7 +42,7 @@ impl Switch {
         let netlink = namespace.run(Netlink::open)??;
         let (jobs, queue) = mpsc::channel::<Job>();
         let home = namespace.clone();
-        // A permanent thread: processes started on it are killed when it ends.
+        // A long-lived thread, because its child processes are killed when it exits.
         let thread = std::thread::Builder::new()
             .name("switch".into())
             .spawn(move || {
@@ -58,9 +58,8 @@ impl Switch {
             }
             let index = switch.netlink.link_index(name)?;
             if name == MANAGEMENT {
-                // Otherwise a bridge uses the lowest hardware address of its ports, which changes
-                // when hosts come and go, and neighbours of the BMCs would send to an address that
-                // no longer exists.
+                // Otherwise a bridge uses the lowest MAC address of its ports, which changes as hosts come
+                // and go, leaving stale neighbour entries for the BMCs.
                 switch.netlink.set_mac(index, MANAGEMENT_MAC)?;
             }
             switch.netlink.set_up(index, true)?;
@@ -101,7 +100,7 @@ impl Switch {
         for network in [0, 1] {
             if let Some(link) = self.netlink.link(&port(number, network))? {
                 match self.netlink.delete_link(link.index) {
-                    // The kernel removes it too, soon after the last process of a host has ended.
+                    // The kernel also removes it, soon after the host's last process exits.
                     Err(error) if error.errno() == Some(libc::ENODEV) => {}
                     done => done?,
                 }
@@ -148,7 +147,7 @@ impl Switch {
         bound.context(|| format!("listen on {ip} port {port}"))
     }
 
-    /// Starts a command in the switch's network. It is killed when the switch ends.
+    /// Starts a command in the switch's network. It is killed when the switch is dropped.
     pub(crate) fn spawn(&self, mut command: Command) -> Result<Child, Error> {
         use std::os::unix::process::CommandExt;
         let die_with_thread = || {

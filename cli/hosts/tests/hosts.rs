@@ -31,8 +31,8 @@ impl Drop for Folder {
     }
 }
 
-/// A server in shell: says the host's name to whoever connects. Bash listens on nothing, so the
-/// host's command keeps a counter file instead, and the test talks to sockets it opens itself.
+/// The host's command: records each boot in a file. Bash cannot listen, so the test opens the server sockets
+/// itself.
 const COMMAND: &[&str] = &["sh", "-c", "echo boot >>/var/lib/systole-test/boots; exec sleep 1000"];
 
 fn config(folder: &Folder) -> Config {
@@ -78,7 +78,7 @@ fn serve(hosts: &Hosts, name: &'static str) {
     });
 }
 
-/// What answers when `from` connects to the address of `to`.
+/// The response when `from` connects to the address of `to`.
 fn ask(hosts: &Hosts, from: &str, to: &str) -> Option<String> {
     let address = SocketAddr::from((hosts.address(to).unwrap(), 80));
     let connect = || {
@@ -119,7 +119,7 @@ fn hosts_live_and_die() {
     let output = run("beta", "echo out; echo err >&2; exit 3");
     assert_eq!((output.code(), output.stdout.as_str()), (Some(3), "out\n"));
     assert_eq!(output.stderr, "err\n");
-    // Own process numbers, own /run, own disk.
+    // Each host has its own pids, /run and disk.
     assert!(run("alpha", "kill -0 1 && test $$ -lt 100").success());
     assert!(run("alpha", "touch /run/mark /var/lib/systole-test/mark").success());
     assert!(!run("beta", "test -e /run/mark || test -e /var/lib/systole-test/mark").success());
@@ -140,20 +140,20 @@ fn hosts_live_and_die() {
     until("the command runs again", || boots(&hosts, "alpha") == 2);
     assert!(!run("alpha", "test -e /run/mark").success(), "/run is empty after a power cycle");
     assert!(run("alpha", "test -e /var/lib/systole-test/mark").success(), "the disk is not");
-    // A host whose process 1 ends is off.
+    // A host whose PID 1 exits is off.
     let init = hosts.init("alpha").unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(init), Signal::SIGKILL).unwrap();
     until("the host is seen to be off", || !hosts.is_on("alpha").unwrap());
     hosts.power_on("alpha").unwrap();
     until("the command runs again", || boots(&hosts, "alpha") == 3);
 
-    // One that restarts itself boots again. (Perl is what every Debian has.)
+    // A host that reboots itself comes back up. (Perl is always installed on Debian.)
     let (call, magic, again, restart) =
         (libc::SYS_reboot, 0xfee1_dead_u32, 0x2812_1969, libc::RB_AUTOBOOT);
     let script = format!("syscall({call}, {magic}, {again}, {restart})");
     hosts.spawn("alpha", &["perl", "-e", &script]).unwrap();
     until("the command runs again", || boots(&hosts, "alpha") == 4);
-    // Its command may run before the log has it.
+    // The command may run before the event is logged.
     until("the log tells of it", || {
         let events = hosts.power_log().events();
         events.last().is_some_and(|e| e.on && e.by == "restarted by itself")
@@ -215,9 +215,9 @@ fn partitions_and_frozen_hosts() {
     hosts.partition(&[&["beta"]]).unwrap();
     assert_eq!(ask(&hosts, "client", "beta"), None);
     assert_eq!(ask(&hosts, "client", "alpha").as_deref(), Some("alpha"));
-    // The BMCs' network is another one.
+    // The BMC network is separate.
     assert!(log_in(&hosts, "alpha", "beta").is_ok());
-    // A host that is switched on during a partition is still on its side of it.
+    // A host powered on during a partition stays in its partition.
     hosts.power_off("beta").unwrap();
     hosts.power_on("beta").unwrap();
     serve(&hosts, "beta");
@@ -242,11 +242,11 @@ fn partitions_and_frozen_hosts() {
     assert_eq!(ticks(), frozen);
     hosts.thaw("alpha").unwrap();
     until("it ticks again", || ticks() > frozen);
-    // Two if it is just starting a sleep.
+    // Two processes match if it is just forking a sleep.
     assert!(hosts.signal("alpha", "/run/ticks", Signal::SIGKILL).unwrap() >= 1);
     let ticking = || hosts.processes("alpha").unwrap().iter().any(|(_, l)| l.contains("ticks"));
     until("it is waited for by process 1", || !ticking());
-    // A frozen host can be powered off, with a command nobody waits for on it.
+    // A frozen host can be powered off, even with a background command running.
     hosts.spawn("alpha", &["sleep", "1000"]).unwrap();
     hosts.freeze("alpha").unwrap();
     hosts.power_off("alpha").unwrap();
@@ -281,7 +281,7 @@ fn an_init_system_is_process_1() {
     let config = Config { work: folder.0.clone(), hosts: vec![host], bmc: None };
     let hosts = Hosts::new(config).unwrap();
     hosts.power_on("alpha").unwrap();
-    // It is empty while the program is being loaded.
+    // The command line is empty during exec.
     until("the command is process 1", || {
         let output = hosts.exec("alpha", &["cat", "/proc/1/cmdline"], WAIT).unwrap();
         output.stdout == ["sleep", "1000", ""].join("\0")
@@ -290,6 +290,6 @@ fn an_init_system_is_process_1() {
     assert!(!hosts.is_on("alpha").unwrap());
     hosts.power_on("alpha").unwrap();
     let processes = hosts.processes("alpha").unwrap();
-    // What ends the host with this process is the other one.
+    // The other process is the watcher that terminates the host when this process exits.
     assert_eq!(processes.len(), 2, "{processes:?}");
 }
