@@ -1,4 +1,4 @@
-//! The compatible tools alone, as one binary that is started under their names.
+//! A multicall binary with only the compatible tools.
 
 fn main() {
     let mut args = std::env::args();

@@ -1,5 +1,5 @@
-//! Resources whose IP address is not theirs to manage: it is a node's own, or another resource has it.
-//! Stopping such a resource takes the address away from its owner.
+//! Detects resources whose IP address belongs to a node or to another resource. Stopping such a resource
+//! would remove the address from its owner.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use cib_xml::{Doc, Node};
 
 pub use resource_agents_agents::node_address;
 
-/// Says why an address, with its configured interface, is a node's own; see [`node_address`].
+/// Returns the reason if an address, with its configured interface, belongs to a node; see [`node_address`].
 pub type NodeAddresses<'a> = &'a dyn Fn(IpAddr, Option<&str>) -> Option<String>;
 
 /// Agents that add an address to an interface: provider, name, and the parameter with the address.
@@ -24,23 +24,23 @@ const AGENTS: [(&str, &str, &str); 4] = [
 struct Claim<'a> {
     resource: &'a str,
     nic: Option<&'a str>,
-    /// It is meant to be on several nodes at once.
+    /// The address is meant to be on several nodes at once.
     is_cloned: bool,
 }
 
-/// The problems of a configuration, a sentence each.
+/// Address conflicts in a configuration, one sentence each.
 pub fn problems(doc: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
     new_problems(&Doc::new("cib"), doc, node_addresses)
 }
 
-/// Adds what a change introduces on this host, unless an agent has reported it already.
+/// Adds the conflicts that a change introduces on this host, unless an agent has already reported them.
 pub(crate) fn add_new_problems(found: &mut Vec<String>, before: &Doc, after: &Doc) {
     let mut new = new_problems(before, after, &node_address);
     new.retain(|text| !found.contains(text));
     found.extend(new);
 }
 
-/// Those about addresses that resources have in `after` but not in `before`.
+/// Conflicts of addresses that resources have in `after` but not in `before`.
 pub fn new_problems(before: &Doc, after: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
     let old = claims(before);
     let mut found = Vec::new();
@@ -102,7 +102,7 @@ fn claims(doc: &Doc) -> BTreeMap<IpAddr, Vec<Claim<'_>>> {
     claims
 }
 
-/// Its addresses, of which rules choose one, and its interface.
+/// A primitive's addresses, of which rules select one, and its interface.
 fn of_primitive<'a>(
     primitive: Node<'a>,
     by_id: &BTreeMap<&str, Node<'a>>,

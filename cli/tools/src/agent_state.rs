@@ -1,13 +1,13 @@
-//! State that resource agents keep in the configuration, such as which replica has the latest data.
+//! State that resource agents store in the configuration, such as which replica has the latest data.
 //!
-//! It describes the present, so an older configuration must not bring it back. The CIB does not say who
-//! wrote an element, so ownership is recognized in two ways:
+//! Restoring an older configuration must not bring back stale state. The CIB does not record who wrote an
+//! element, so ownership is detected in two ways:
 //!
-//! - by the names that well-known agents use. This also covers what was written under Pacemaker, or by a
-//!   hook that the cluster does not call, such as DRBD's fence handler;
-//! - by a mark, which a tool leaves when an agent has it write anything else ([`marks`]).
+//! - by the names that well-known agents use. This also covers values written under Pacemaker, or by a hook
+//!   that the cluster does not call, such as DRBD's fence handler;
+//! - by a mark, which a tool adds when an agent uses it to write anything else ([`marks`]).
 //!
-//! Ownership belongs to a name: it holds on all nodes, and after the agent has deleted the value.
+//! Ownership is per name: it applies on all nodes, and persists after the agent deletes the value.
 
 pub mod marks;
 
@@ -29,7 +29,7 @@ const WELL_KNOWN: [(&str, &str); 7] = [
 /// Blocks of cluster properties that belong to agents.
 const WELL_KNOWN_BLOCKS: [&str; 4] =
     ["mysql_replication", "redis_replication", "SAPHanaSR", database_replication::names::RECORDS];
-/// How the ids of the constraints of DRBD's fence handler begin.
+/// Id prefix of the constraints created by DRBD's fence handler.
 const DRBD_FENCE: &str = "drbd-fence-by-handler";
 /// Node attributes that are named after a resource, but are set by the administrator.
 const SETTINGS_OF_AGENTS: [&str; 2] = ["_mysql_master_IP", "-tunnel-port"];
@@ -48,7 +48,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Its name in messages. Marks are derived from it, so it must not change.
+    /// Name used in messages. Marks are derived from it, so it must not change.
     pub fn name(self) -> &'static str {
         match self {
             Kind::NodeAttribute => "node attribute",
@@ -59,28 +59,25 @@ impl Kind {
     }
 }
 
-/// What an [`Item`] is about.
+/// The identity of an [`Item`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key<'a> {
-    /// Its kind.
     pub kind: Kind,
-    /// Its name.
     pub name: &'a str,
-    /// The name of its node, if it belongs to one.
+    /// The node name, for per-node items.
     pub node: Option<&'a str>,
 }
 
 /// An element of the configuration that could hold an agent's state.
 #[derive(Clone, Copy)]
 pub struct Item<'a> {
-    /// What it is about.
     pub key: Key<'a>,
     /// The name-value pair or constraint.
     pub element: Node<'a>,
 }
 
 impl Item<'_> {
-    /// Whether both have the same value, wherever they are.
+    /// Whether both have the same value, regardless of location.
     pub fn has_value_of(&self, other: &Item<'_>) -> bool {
         match self.key.kind {
             Kind::Constraint => self.element.is_written_as(other.element),
@@ -88,7 +85,7 @@ impl Item<'_> {
         }
     }
 
-    /// Whether it is a setting of the cluster itself, which stays configuration even if an agent sets it.
+    /// Whether this is a cluster setting, which remains configuration even if an agent sets it.
     fn is_setting(&self) -> bool {
         let name = self.key.name;
         match self.key.kind {
@@ -170,7 +167,7 @@ fn is_well_known(item: &Item<'_>, resources: &BTreeSet<&str>, promotable: &[&str
     }
 }
 
-/// Attaches the copy of an element of another CIB in front of the same sibling, so that it does not move.
+/// Attaches a copied element before the same sibling as in its original CIB, to preserve its position.
 pub fn attach_in_place(cib: &mut Doc, parent: NodeId, copy: NodeId, original: Node<'_>) {
     let following = std::iter::successors(original.next_sibling(), |node| node.next_sibling());
     let sibling = |id| cib.node(parent).children().find(|child| child.attr("id") == Some(id));
@@ -178,7 +175,7 @@ pub fn attach_in_place(cib: &mut Doc, parent: NodeId, copy: NodeId, original: No
     cib.attach(parent, copy, next);
 }
 
-/// The id of a resource without the number of a clone instance.
+/// A resource id without the clone instance number.
 fn without_instance(name: &str) -> &str {
     name.split_once(':').map_or(name, |(id, _)| id)
 }

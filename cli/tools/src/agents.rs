@@ -12,9 +12,9 @@ const OCF_ROOT: &str = "/usr/lib/ocf";
 /// name.
 const NATIVE_PROVIDER: &str = "systole";
 const NATIVE: [&str; 6] = ["container", "dummy", "postgresql", "process", "stateful", "vip"];
-/// Where init scripts are.
+/// Directory of init scripts.
 const INIT: &str = "/etc/init.d";
-/// Where systemd looks for units (`systemd.unit(5)`).
+/// systemd's unit search path (`systemd.unit(5)`).
 const UNITS: [&str; 5] = [
     "/etc/systemd/system",
     "/run/systemd/system",
@@ -22,18 +22,17 @@ const UNITS: [&str; 5] = [
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 ];
-/// The time limit for an agent's metadata, and its maximum size.
+/// Timeout and size limit for an agent's metadata.
 const PATIENCE: Duration = Duration::from_secs(10);
 const TEXT_MAX: u64 = 1 << 20;
 
-/// An agent by its name.
+/// A qualified agent name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Agent {
     /// `ocf`, `systemd`, `stonith`, `lsb` or `service`.
     pub class: String,
     /// The provider, for `ocf`.
     pub provider: Option<String>,
-    /// Its own name.
     pub name: String,
 }
 
@@ -46,11 +45,10 @@ impl std::fmt::Display for Agent {
     }
 }
 
-/// The agents that are part of this program, each with its own metadata: another agent of the same
-/// name may be installed.
+/// The built-in agents, each with its own metadata, since an installed agent may have the same name.
 ///
 /// # Errors
-/// If this program cannot be run.
+/// If this program cannot be executed.
 pub fn built_in() -> std::io::Result<Vec<(Agent, String)>> {
     let ocf = NATIVE.map(|name| ("ocf", name, vec!["agent", name, "meta-data"]));
     let is_ours = |name: &&str| name.starts_with("fence_systole_") || *name == "fence_watchdog";
@@ -122,7 +120,7 @@ pub fn all() -> Vec<Agent> {
     ["ocf", "stonith"].into_iter().filter_map(of).flatten().collect()
 }
 
-/// The agents of a class, or of a provider (`ocf:PROVIDER`); none if there is no such class.
+/// The agents of a class or provider (`ocf:PROVIDER`); `None` for an unknown class.
 pub fn of(spec: &str) -> Option<Vec<Agent>> {
     let named = |class: &str, provider: Option<&str>, names: Vec<String>| {
         let agent =
@@ -141,7 +139,7 @@ pub fn of(spec: &str) -> Option<Vec<Agent>> {
     }
 }
 
-/// Whether this can be the name of a file in a folder of agents.
+/// Whether this is a valid file name in an agent directory.
 fn is_plain(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_.-+".contains(c);
     !name.is_empty() && !name.starts_with('.') && name.chars().all(plain)
@@ -160,7 +158,7 @@ impl Agent {
         }
     }
 
-    /// The file of the unit that the agent stands for.
+    /// The agent's systemd unit file.
     fn unit_file(&self) -> Option<PathBuf> {
         let name = cib_model::unit_name(&self.name);
         // An instance uses the file of its template.
@@ -174,8 +172,8 @@ impl Agent {
         files.find(|file| file.exists())
     }
 
-    /// The metadata of any agent. That of units and init scripts is made of what they say about
-    /// themselves, because `pcs` and `crm` refuse agents without.
+    /// The metadata of any agent. For units and init scripts it is synthesized from their descriptions,
+    /// because `pcs` and `crm` reject agents without metadata.
     ///
     /// # Errors
     /// As [`Agent::metadata`].
@@ -199,7 +197,7 @@ impl Agent {
     /// The metadata that the agent prints; units and init scripts print none.
     ///
     /// # Errors
-    /// If it cannot be called, takes too long, or says nothing.
+    /// If the agent cannot be executed, times out, or prints nothing.
     pub fn metadata(&self) -> Result<String, String> {
         if self.to_string() == "ocf:pacemaker:remote" {
             return Ok(REMOTE.to_owned());
@@ -223,11 +221,11 @@ impl Agent {
         }
     }
 
-    /// Has a built-in agent check its parameters, without looking at this machine. Other agents are
-    /// not asked: what they do for that varies, and may take long.
+    /// Validates parameters with a built-in agent, without host-specific checks. Other agents are skipped,
+    /// because their validation varies and may be slow.
     ///
     /// # Errors
-    /// What is wrong, in the agent's words.
+    /// The agent's error message.
     pub fn validate(&self, params: &[(String, String)]) -> Result<(), String> {
         let native = self.class == "ocf" && NATIVE.contains(&self.name.as_str());
         let provider = self.provider.as_deref().filter(|p| *p == NATIVE_PROVIDER);
@@ -247,7 +245,7 @@ impl Agent {
         }
     }
 
-    /// What the agent does not find on this machine and needs for this resource, if it says so.
+    /// The missing local dependency that the agent reports for this resource, if any.
     pub fn lacks(&self, params: &[(String, String)]) -> Option<String> {
         let provider = self.provider.as_deref().filter(|_| self.class == "ocf")?;
         let mut command = self.ocf_command(provider, "validate-all");
@@ -276,8 +274,8 @@ impl Agent {
     }
 }
 
-/// What an init script says about itself in its comments (Linux Standard Base, "Comment Conventions
-/// for Init Scripts"), in the form of an agent's metadata.
+/// Builds agent metadata from an init script's header comments (Linux Standard Base, "Comment Conventions for
+/// Init Scripts").
 ///
 /// # Errors
 /// If the script does not exist.
@@ -307,11 +305,10 @@ fn init_script_metadata(name: &str) -> Result<String, String> {
     ))
 }
 
-/// What the file of a unit says about it, in the form of an agent's metadata. The times are those that
-/// Pacemaker suggests.
+/// Builds agent metadata from a unit file, with the timeouts that Pacemaker suggests.
 fn unit_metadata(name: &str, unit: &str, file: &str) -> String {
     let about = file.lines().rev().find_map(|line| line.strip_prefix("Description="));
-    // In a template, these stand for the name of the instance.
+    // In a template, these specifiers expand to the instance name.
     let instance = name.split_once('@').map_or("", |(_, instance)| instance);
     let about = about.unwrap_or(unit).replace("%i", instance).replace("%I", instance);
     let (name, unit, about) = (escaped(name), escaped(unit), escaped(about.trim()));
@@ -349,7 +346,7 @@ fn ask(command: &mut Command) -> std::io::Result<String> {
         }
         std::thread::sleep(Duration::from_millis(2));
     }
-    // It may have ended already.
+    // The child may have already exited.
     let _ = child.kill();
     child.wait()?;
     match begun.elapsed() < PATIENCE {

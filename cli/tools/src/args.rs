@@ -18,29 +18,24 @@ pub enum Value {
 /// One option of a tool.
 #[derive(Clone, Copy, Debug)]
 pub struct Opt {
-    /// Its long name.
     pub long: &'static str,
-    /// Its letter, if any.
     pub short: Option<char>,
-    /// Whether it has a value.
     pub value: Value,
-    /// What it does; not shown in the help if empty.
+    /// Help text; the option is hidden if this is empty.
     pub help: &'static str,
-    /// Whether it changes what the tool does.
     pub effect: Effect,
-    /// The name under which the tool reads it, if it is another spelling of that option.
+    /// The canonical option, if this is an alias.
     pub alias_of: Option<&'static str>,
 }
 
-/// Whether an option changes what its tool does. (A test finds options that are marked as read and
-/// that nobody reads: `tests/in_force.rs`.)
+/// Whether an option affects its tool. `tests/in_force.rs` checks that options marked as read are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The tool reads it.
+    /// The tool reads the option.
     Read,
-    /// The tool does so anyway, for this reason.
+    /// The behaviour is always on, for this reason.
     Implied(&'static str),
-    /// It has no effect, for this reason, which whoever gives it is told.
+    /// The option has no effect; the reason is shown to the user.
     Idle(&'static str),
 }
 
@@ -54,24 +49,24 @@ pub const fn value(long: &'static str, short: char, help: &'static str) -> Opt {
     opt(long, short, Value::Required, help)
 }
 
-/// An option; a blank as its letter means that it has none.
+/// An option; a space as `short` means that it has no short form.
 pub const fn opt(long: &'static str, short: char, value: Value, help: &'static str) -> Opt {
     let short = if short == ' ' { None } else { Some(short) };
     Opt { long, short, value, help, effect: Effect::Read, alias_of: None }
 }
 
 impl Opt {
-    /// What it asks for is done anyway.
+    /// Marks the option as always implied.
     pub const fn implied(self, why: &'static str) -> Opt {
         Opt { effect: Effect::Implied(why), ..self }
     }
 
-    /// It has no effect.
+    /// Marks the option as having no effect.
     pub const fn idle(self, why: &'static str) -> Opt {
         Opt { effect: Effect::Idle(why), ..self }
     }
 
-    /// It is another spelling of the option `long`.
+    /// Marks the option as an alias of `long`.
     pub const fn alias(self, long: &'static str) -> Opt {
         Opt { alias_of: Some(long), ..self }
     }
@@ -98,7 +93,7 @@ pub const COMMON: [Opt; 13] = [
     opt("xml-pretty", ' ', Value::No, "").implied("XML has lines and indentation"),
 ];
 
-/// What was given, in order.
+/// Parsed arguments, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Given {
     options: Vec<(&'static str, Option<String>)>,
@@ -112,12 +107,12 @@ impl Given {
         self.options.iter().any(|(name, _)| *name == long)
     }
 
-    /// How often it was given.
+    /// Number of times the option was given.
     pub fn count(&self, long: &str) -> usize {
         self.options.iter().filter(|(name, _)| *name == long).count()
     }
 
-    /// Its last value.
+    /// The option's last value.
     pub fn get(&self, long: &str) -> Option<&str> {
         self.options
             .iter()
@@ -126,7 +121,7 @@ impl Given {
             .and_then(|(_, value)| value.as_deref())
     }
 
-    /// All of its values.
+    /// All values of the option.
     pub fn all(&self, long: &str) -> Vec<&str> {
         let of = self.options.iter().filter(|(name, _)| *name == long);
         of.filter_map(|(_, value)| value.as_deref()).collect()
@@ -143,15 +138,15 @@ impl Given {
     }
 }
 
-/// Parses `args`. An option of the tool takes precedence over a common one with the same letter.
+/// Parses `args`. A tool's own option takes precedence over a common one with the same letter.
 ///
 /// # Errors
-/// What is wrong, in a sentence.
+/// A message describing the usage error.
 pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
     parse_with(options, args, false)
 }
 
-/// The option whose name starts with `prefix`. Those of the tool take precedence over common ones.
+/// The option whose name starts with `prefix`. A tool's own options take precedence over common ones.
 fn completed(options: &[Opt], prefix: &str) -> Result<Option<Opt>, String> {
     for table in [options, &COMMON] {
         let found: Vec<&Opt> = table.iter().filter(|o| o.long.starts_with(prefix)).collect();
@@ -187,7 +182,7 @@ pub(crate) fn parse_with(
                 Some((name, value)) => (name, Some(value.to_string())),
                 None => (long, None),
             };
-            // The help consists of a single part.
+            // The help has no separate sections.
             let name = if name.starts_with("help-") { "help-all" } else { name };
             let opt = match known(&|o| o.long == name) {
                 None if abbreviations => completed(options, name)?,
@@ -247,7 +242,7 @@ pub fn quoted(name: &str, args: &[String]) -> String {
     out
 }
 
-/// The number of words that a shell would make of `text`; `None` if its quotes do not match.
+/// The number of words that a shell would split `text` into; `None` if quotes are unbalanced.
 fn words(text: &str) -> Option<usize> {
     let mut count = 0;
     let mut inside = false;

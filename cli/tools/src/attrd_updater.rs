@@ -18,7 +18,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("name", 'n', "Name of the attribute"),
     value("pattern", 'P', "All attributes whose name matches this regular expression"),
     value("update", 'U', "Set it to this value"),
-    // For agents: another name of --update, and an option that only states the default.
+    // For agents: an alias of --update, and an option that only restates the default.
     value("attr-value", 'v', ""),
     value("attr-section", 'S', "").implied("transient attributes are in the status section"),
     value("section", ' ', "").implied("transient attributes are in the status section"),
@@ -38,7 +38,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'q', Value::No, "Print only the value"),
 ];
 
-/// A change of one attribute; no value deletes it.
+/// An update of one attribute; `None` deletes it.
 pub(crate) fn change(name: String, node: &str, value: Option<String>) -> Update {
     let change = value.as_deref().map_or(Change::Delete, Change::parse);
     Update::new(node, &name, change)
@@ -50,7 +50,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 }
 
 fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
-    // PAF passes "reboot" in every call, which is what these attributes have anyway.
+    // PAF always passes "reboot", which is the lifetime of transient attributes anyway.
     if given.get("lifetime").is_some_and(|lifetime| lifetime != "reboot") {
         out.fail(
             "warning: --lifetime has no effect: these attributes last until the node leaves the cluster",
@@ -60,7 +60,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         return ask(&Request::RefreshAttributes).map(|_| ());
     }
     let names = Names::of(given)?;
-    // An agent has been told which node it is called for.
+    // An agent's environment specifies the node that it runs for.
     let called_for = nvattrs::node_of_agent().unwrap_or_default();
     let node = given.get("node").unwrap_or(&called_for);
     if given.has("query") {
@@ -99,7 +99,7 @@ fn ask(request: &Request) -> Result<Response, ToolError> {
     ask_part(ATTRIBUTES, request)
 }
 
-/// Which attributes are meant.
+/// Selects the attributes to operate on.
 enum Names {
     One(String),
     Matching(Regex),
@@ -142,12 +142,12 @@ impl std::fmt::Display for Names {
     }
 }
 
-/// What is to be changed of each attribute.
+/// The update to apply to each attribute.
 fn update(given: &Given, node: &str) -> Result<Update, ToolError> {
     let usage = |text: &str| ToolError::new(exit::USAGE, text);
     let command = given.last_of(&["update", "attr-value", "update-both", "update-delay", "delete"]);
     let none = || {
-        // Not a wrong command line for Pacemaker's tool.
+        // Pacemaker's tool does not treat this as a usage error.
         ToolError::new(exit::CONFIG, "a command is needed: --update, --delete or --query")
     };
     let command = command.ok_or_else(none)?;

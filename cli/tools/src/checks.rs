@@ -1,7 +1,7 @@
-//! Checks before the configuration is changed: refuses what would be accepted and then fail or have
-//! no effect. `--force` skips them.
+//! Checks that run before a configuration change, and reject settings that would be accepted but then fail or
+//! have no effect. `--force` skips them.
 //!
-//! They only concern what the change adds: existing problems can be fixed step by step.
+//! Only what the change adds is checked, so existing problems can be fixed incrementally.
 
 mod orders;
 mod params;
@@ -20,7 +20,7 @@ use cib_xml::{Doc, Node, Style};
 pub trait Agents {
     /// The metadata of an agent; `None` if it is not installed, empty if it has no metadata.
     fn metadata(&self, agent: &Agent) -> Option<String>;
-    /// What is wrong with parameters, as reported by the agent.
+    /// Validates parameters with the agent.
     fn validate(&self, agent: &Agent, params: &[(String, String)]) -> Result<(), String>;
     /// Agents with a similar name.
     fn similar(&self, agent: &Agent) -> Option<String>;
@@ -51,7 +51,7 @@ impl Agents for Installed {
 /// Kinds of elements that are resources.
 pub const KINDS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"];
 
-/// The problems of `after` that `before` does not have, each as a sentence that names the place.
+/// Problems in `after` but not in `before`, each as a sentence that includes the location.
 pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     let unsupported = |doc: &Doc| {
         doc.root().child("configuration").map(cib_model::unsupported).unwrap_or_default()
@@ -115,7 +115,7 @@ pub fn changed(before: &Doc, operation: &Operation) -> Option<Doc> {
     Some(after)
 }
 
-/// Resources and constraints by their ids.
+/// Resources and constraints by id.
 fn elements(doc: &Doc) -> BTreeMap<&str, Node<'_>> {
     let configuration = doc.root().child("configuration");
     let sections = ["resources", "constraints"].map(|name| configuration?.child(name));
@@ -124,7 +124,7 @@ fn elements(doc: &Doc) -> BTreeMap<&str, Node<'_>> {
     all.filter(wanted).filter_map(|n| Some((n.attr("id")?, n))).collect()
 }
 
-/// The element without the resources in it, which are checked separately.
+/// The element without its child resources, which are checked separately.
 fn text_of(element: Node<'_>) -> String {
     let inner = element.children().filter(|child| !KINDS.contains(&child.name()));
     let attributes = element.attrs().map(|(name, value)| format!("{name}={value} "));

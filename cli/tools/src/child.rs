@@ -10,13 +10,13 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-/// How much of each stream is kept.
+/// Maximum bytes kept per stream.
 const OUTPUT_MAX: usize = 16 << 20;
-/// The size of a full pipe.
+/// Maximum pipe capacity.
 const READ_MAX: u64 = 1 << 20;
 const POLL: Duration = Duration::from_millis(5);
 
-/// How a program has ended.
+/// The result of a program run.
 pub(crate) struct Ended {
     /// `None` if it was killed after the timeout.
     pub(crate) status: Option<ExitStatus>,
@@ -37,7 +37,7 @@ impl<R: Read + AsFd> Stream<R> {
     }
 
     fn drain(&mut self) {
-        // The error is that nothing more is there yet; what was read before it is kept.
+        // An error means that no more data is available yet; data read before it is kept.
         let _ = self.pipe.by_ref().take(READ_MAX).read_to_end(&mut self.bytes);
         self.bytes.truncate(OUTPUT_MAX);
     }
@@ -47,8 +47,8 @@ impl<R: Read + AsFd> Stream<R> {
     }
 }
 
-/// Runs `command`, and kills its process group after `timeout`. This does not wait for the end of
-/// the output, because a daemon that the program has started may keep the pipes open.
+/// Runs `command`, and kills its process group after `timeout`. Does not wait for EOF, because a daemon
+/// started by the program may keep the pipes open.
 pub(crate) fn run(command: &mut Command, timeout: Duration) -> io::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.process_group(0).spawn()?;

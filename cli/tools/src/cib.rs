@@ -1,7 +1,7 @@
-//! Where tools read and change the CIB.
+//! CIB backends for the tools.
 //!
-//! `CIB_shadow` names a shadow CIB and takes precedence over `CIB_file`, which names a file (or `-`
-//! for standard input). Without both, tools use the running cluster's CIB (see [`crate::client`]).
+//! `CIB_shadow` selects a shadow CIB and takes precedence over `CIB_file`, which selects a file (or `-` for
+//! standard input). If neither is set, tools use the live CIB (see [`crate::client`]).
 
 use std::path::PathBuf;
 
@@ -12,25 +12,25 @@ use crate::log::{self, Level};
 
 /// A CIB that can be read and changed.
 pub trait Cib {
-    /// Carries out an operation.
+    /// Applies an operation.
     ///
     /// # Errors
-    /// If it is refused or cannot be reached.
+    /// If the operation is rejected or the CIB is unreachable.
     fn apply(&mut self, op: &Operation, force: bool) -> Result<Applied, StoreError>;
 
-    /// Makes these changes as one, so that the cluster never acts on a state in between.
+    /// Applies these changes atomically, so that the cluster never acts on an intermediate state.
     ///
     /// # Errors
-    /// If one of them is refused; then none is made.
+    /// If any change is rejected; then none is applied.
     fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError>;
 
-    /// Whether it belongs to a running cluster.
+    /// Whether this is the CIB of a running cluster.
     fn is_live(&self) -> bool;
 
-    /// The whole CIB, as far as the user may read it.
+    /// The whole CIB, filtered by the user's permissions.
     ///
     /// # Errors
-    /// If it cannot be reached, or nothing of it may be read.
+    /// If the CIB is unreachable, or the user may read none of it.
     fn read(&mut self) -> Result<Doc, StoreError> {
         let applied = self.apply(&Operation::query_all(), false)?;
         applied.output.ok_or(ErrorKind::NoSuchItem.into())
@@ -39,21 +39,21 @@ pub trait Cib {
     /// Merges an element into a section.
     ///
     /// # Errors
-    /// If it is refused or cannot be reached.
+    /// If the operation is rejected or the CIB is unreachable.
     fn merge(&mut self, section: &str, xml: String) -> Result<(), StoreError> {
         self.apply(&merging(section, xml), false).map(|_| ())
     }
 
-    /// Deletes the first element of a section that matches.
+    /// Deletes the first matching element of a section.
     ///
     /// # Errors
-    /// If it is refused or cannot be reached.
+    /// If the operation is rejected or the CIB is unreachable.
     fn delete(&mut self, section: &str, xml: String) -> Result<(), StoreError> {
         self.apply(&deleting(section, xml), false).map(|_| ())
     }
 }
 
-/// The operation that makes all of these changes; `None` if there are none.
+/// Combines these changes into one operation; `None` if there are none.
 pub(crate) fn as_one(mut steps: Vec<Operation>) -> Option<Operation> {
     if steps.len() > 1 { Some(Operation::Transaction(steps)) } else { steps.pop() }
 }
@@ -74,8 +74,8 @@ pub struct FileCib {
     path: Option<PathBuf>,
     doc: Doc,
     who: Who,
-    /// Whether each step of a change increases the version, as in Pacemaker. That is so for a shadow
-    /// CIB, whose versions no cluster sees; the file is still written once.
+    /// Whether each step of a change increments the version, as in Pacemaker. True for a shadow CIB, whose
+    /// versions no cluster sees; the file is still written only once.
     counts_steps: bool,
 }
 
@@ -103,7 +103,7 @@ impl FileCib {
 }
 
 impl FileCib {
-    /// Logs the decisions of access control about a change, if requested.
+    /// Logs the access control decisions for a change, if requested.
     fn log_decisions(&self, op: &Operation, cx: &Context<'_>) {
         let part = |creation| if creation { "pcmk__apply_creation_acl" } else { "pcmk__check_acl" };
         let wanted = |creation| log::wanted(part(creation), Level::Trace, 0);
@@ -159,17 +159,15 @@ impl Cib for FileCib {
     }
 }
 
-/// Writes the new content of a file. The file itself is kept, because the program that runs the
-/// tool may have it open to read the result.
+/// Overwrites a file in place, because the calling program may have it open to read the result.
 ///
 /// # Errors
-/// If it cannot be written.
+/// If the file cannot be written.
 pub fn write_file(path: &std::path::Path, text: &str) -> std::io::Result<()> {
     std::fs::write(path, text)
 }
 
-/// The user that a tool acts for with a CIB in a file: the one in `CIB_user`, or nobody in
-/// particular.
+/// The effective user for a CIB file: `CIB_user` if set, otherwise no specific user.
 pub fn user() -> Who {
     let Some(user) = env("CIB_user") else { return Who::default() };
     let groups = given_groups().unwrap_or_else(|| groups_of(&user));
@@ -182,7 +180,7 @@ pub(crate) fn given_groups() -> Option<Vec<String>> {
     Some(groups.split_whitespace().map(str::to_owned).collect())
 }
 
-/// A user as the system knows it.
+/// Looks up a user in the system databases.
 pub(crate) fn user_named(name: &str) -> Who {
     Who { user: name.to_owned(), groups: groups_of(name), ..Who::default() }
 }
@@ -209,7 +207,7 @@ fn groups_of(user: &str) -> Vec<String> {
     groups
 }
 
-/// The folder of shadow CIBs.
+/// The shadow CIB directory.
 pub fn shadow_dir() -> PathBuf {
     if let Ok(dir) = std::env::var("CIB_shadow_dir") {
         return PathBuf::from(dir);
@@ -232,7 +230,7 @@ pub fn env(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|v| !v.is_empty())
 }
 
-/// The file that the environment names; `None` for the CIB of the running cluster.
+/// The CIB file selected by the environment; `None` for the live CIB.
 pub fn local_path() -> Option<PathBuf> {
     let shadow = env("CIB_shadow").map(|name| shadow_file(&name));
     shadow.or_else(|| env("CIB_file").filter(|path| path != "-").map(PathBuf::from))

@@ -103,10 +103,10 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         if given.has("show-access") {
             return show_access(given, out, user);
         }
-        // SAFETY: tools have one thread, and nothing read the environment yet.
+        // SAFETY: tools are single-threaded, and nothing has read the environment yet.
         unsafe {
             std::env::set_var("CIB_user", user);
-            // They are those of somebody else.
+            // These groups belong to a different user.
             std::env::remove_var("CIB_user_groups");
         }
     }
@@ -139,15 +139,15 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     }
 }
 
-/// The daemon checks this as well. A tool that is told to act for somebody must not do anything else
-/// instead.
+/// Whether impersonation is allowed. The daemon also checks this, but the tool must not silently fall back to
+/// its own identity.
 fn may_act_for_others() -> bool {
     let user = nix::unistd::geteuid();
     let name = || nix::unistd::User::from_uid(user).ok().flatten().map(|user| user.name);
     user.is_root() || name().as_deref() == Some("hacluster")
 }
 
-/// A new CIB without status keeps the current one: what is running does not change with the
+/// A replacement CIB without a status keeps the current one: the running state does not change with the
 /// configuration.
 fn with_status(op: Operation, cib: &mut dyn Cib) -> Result<Operation, ToolError> {
     let Operation::Replace { target: Target::Whole, xml } = &op else { return Ok(op) };
@@ -269,7 +269,7 @@ fn operation(given: &Given, command: &str) -> Result<Operation, ToolError> {
     })
 }
 
-/// Prints the CIB and marks what `user` may do with each part.
+/// Prints the CIB, annotated with the access rights of `user`.
 fn show_access(given: &Given, out: &mut Out, user: &str) -> Result<i32, ToolError> {
     let mut cib = connect().map_err(|e| ToolError::new(e.exit_code(), e.kind.text()))?;
     let doc = cib.read()?;
@@ -356,7 +356,7 @@ fn write_banners(
     out.push_str(&format!("{indent}</{}>\n", node.name()));
 }
 
-/// Elements whose namespace tells the access rights, where these differ from those of the parent.
+/// Writes elements with a namespace that indicates the access rights, where these differ from the parent's.
 fn write_marked(
     node: Node<'_>,
     rights: &[Access],

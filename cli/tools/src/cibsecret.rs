@@ -124,14 +124,14 @@ impl Work<'_> {
 
     fn delete(&self, out: &mut Out) -> Result<(), ToolError> {
         self.configured()?;
-        // In this order, the CIB never refers to a secret that is gone.
+        // This order ensures that the CIB never refers to a deleted secret.
         self.configure(&["--delete-parameter", self.parameter])?;
         change(&self.place, None)?;
         tell_absent(out);
         Ok(())
     }
 
-    /// The secret as it is stored here, if it is intact.
+    /// The locally stored secret, if it is intact.
     fn check(&self) -> Result<Secret, ToolError> {
         if self.cib && self.configured()?.as_deref() != Some(MARK) {
             return Err(ToolError::new(exit::CONFIG, format!("{} is not a secret", self.place)));
@@ -188,7 +188,7 @@ fn change(place: &Place, value: Option<Secret>) -> Result<(), ToolError> {
     ask(&Request::KeepSecret(change)).map(|_| ())
 }
 
-/// Names the nodes that are not members, which do not get the change.
+/// Warns about offline nodes, which do not receive the change.
 fn tell_absent(out: &mut Out) {
     let Ok(Response::Info(info)) = ask(&Request::Info) else { return };
     let absent: Vec<&str> =
@@ -203,7 +203,7 @@ fn tell_absent(out: &mut Out) {
 
 /// Sends the local secrets to all members.
 fn sync(out: &mut Out) -> Result<(), ToolError> {
-    // All are read before the first is sent, so that a damaged one does not lead to a partial sync.
+    // Read all secrets before sending any, so that a corrupt one does not cause a partial sync.
     let all = secrets::all()?;
     for (place, secret) in &all {
         change(place, Some(secret.clone()))?;

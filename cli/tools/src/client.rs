@@ -1,12 +1,10 @@
-//! The connection to the running cluster that the environment asks for.
+//! Connects to the running cluster, as configured by the environment.
 //!
-//! On a node, root and the cluster's own user may name another user in `CIB_user`, whose permissions
-//! then apply, as `pcsd` does for those who log in to it. That user's groups are those in
-//! `CIB_user_groups`, or else the ones that the system knows.
+//! On a node, root and the cluster user may impersonate the user in `CIB_user`, as `pcsd` does for its
+//! logged-in users. That user's groups come from `CIB_user_groups`, or else from the system.
 //!
-//! With `CIB_port`, tools connect from another host to the node in `CIB_server`, as the user in
-//! `CIB_user` with the password in `CIB_passwd`. See Pacemaker Administration, "Connecting from a
-//! Remote Machine".
+//! With `CIB_port`, tools connect from another host to the node in `CIB_server`, as the user in `CIB_user`
+//! with the password in `CIB_passwd`. See Pacemaker Administration, "Connecting from a Remote Machine".
 
 use std::io::IsTerminal;
 use std::sync::{Once, OnceLock};
@@ -21,7 +19,7 @@ use crate::cib::{env, given_groups};
 /// Connects to the cluster.
 ///
 /// # Errors
-/// If no daemon can be reached, or it does not let this process act for the user.
+/// If no daemon is reachable, or it denies the impersonation.
 pub fn connect() -> Result<Client, Error> {
     if let Some(port) = env("CIB_port") {
         return connect_from_afar(&port);
@@ -37,9 +35,9 @@ pub fn connect() -> Result<Client, Error> {
     let mut client = Client::connect()?;
     let Some(user) = env("CIB_user") else { return Ok(client) };
     match client.ask(&Request::ActFor { user, groups: given_groups() }) {
-        // As in Pacemaker, everybody else acts for himself.
+        // As in Pacemaker, unprivileged users keep their own identity.
         Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason }) => {
-            // Some tools connect again and again.
+            // Warn only once: some tools reconnect repeatedly.
             static TOLD: Once = Once::new();
             TOLD.call_once(|| complain!("warning: CIB_user has no effect: {reason}"));
         }
@@ -82,8 +80,7 @@ fn connect_from_afar(port: &str) -> Result<Client, Error> {
     Client::connect_from_afar(&Server { host, port, certificates }, &Login { user, password })
 }
 
-/// The password from the environment or the terminal. It is asked for once, as a tool may connect
-/// several times.
+/// The password from the environment or the terminal. Prompts only once, as a tool may connect several times.
 fn password(user: &str, host: &str) -> Result<String, Error> {
     static TYPED: OnceLock<String> = OnceLock::new();
     if let Some(password) = env("CIB_passwd").or_else(|| TYPED.get().cloned()) {

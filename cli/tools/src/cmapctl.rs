@@ -52,7 +52,8 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
             "link state is not a counter and cannot be cleared",
         ));
     }
-    // Not everybody may use the libraries, and a daemon that runs on Corosync does not serve them.
+    // This may fail: library access is restricted, and a daemon running on Corosync does not serve the
+    // libraries.
     let programs = Connection::open(Library::Cmap).ok();
     let look = || read(given, programs.as_ref());
     if given.has("track") || given.has("track-prefix") {
@@ -124,10 +125,10 @@ fn read(given: &Given, programs: Option<&Connection>) -> Result<Keys, ToolError>
     Ok(all.filter(|(key, _)| key.starts_with("stats.") == of_stats).collect())
 }
 
-/// The keys as programs see them: with those that they have set, and those about their connections.
+/// The keys as library clients see them, including client-set keys and connection keys.
 fn of_programs(programs: Option<&Connection>) -> Keys {
     let asked = programs.map(|daemon| daemon.ask(&api::Request::Keys(String::new())));
-    // The daemon's own keys, on which agents rely, are shown all the same.
+    // The daemon's own keys, which agents rely on, are still shown.
     let Some(Ok(api::Response::Keys(keys))) = asked else { return Keys::new() };
     keys.into_iter().filter_map(|(key, value)| Some((key, shown(&value)?))).collect()
 }

@@ -5,10 +5,10 @@ use cib_store::StoreError;
 use crate::agent_state::marks;
 use crate::cib::{Cib, FileCib, env, shadow_file, user};
 
-/// The CIB that the environment selects.
+/// Opens the CIB that the environment selects.
 ///
 /// # Errors
-/// If it cannot be reached.
+/// If the CIB is unreachable.
 pub(crate) fn connect() -> Result<Box<dyn Cib>, StoreError> {
     match env("CIB_shadow") {
         Some(name) => {
@@ -19,10 +19,10 @@ pub(crate) fn connect() -> Result<Box<dyn Cib>, StoreError> {
     }
 }
 
-/// The CIB that the environment selects, ignoring shadow CIBs.
+/// Opens the CIB that the environment selects, ignoring shadow CIBs.
 ///
 /// # Errors
-/// If it cannot be reached.
+/// If the CIB is unreachable.
 pub(crate) fn connect_real() -> Result<Box<dyn Cib>, StoreError> {
     match env("CIB_file") {
         Some(path) => Ok(Box::new(FileCib::open(&path, user())?)),

@@ -1,4 +1,4 @@
-//! Corosync's tools about quorum and links.
+//! Corosync's quorum and link tools.
 
 use std::time::{Duration, Instant};
 
@@ -117,12 +117,12 @@ fn quorum_once(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         out.line(&format!("Flags:            {} ", all.flags.join(" ")));
     }
     out.line("\nMembership information\n----------------------");
-    // Programs need the column even without a quorum device.
+    // Parsers need the column even without a quorum device.
     let with_device = all.device.is_some() || given.has("parsable");
     let column = |text: &str| if with_device { format!("{text:>10} ") } else { String::new() };
     out.line(&format!("    Nodeid      Votes {}Name", column("Qdevice")));
     for (node, name, votes, address) in &all.members {
-        // Not registered, or alive, with its vote or not, not "master wins".
+        // NR: not registered; A: alive; V/NV: vote or no vote; NMW: not "master wins".
         let state = match &all.device {
             None => "NR",
             Some((_, holders)) if holders.contains(node) => "A,V,NMW",
@@ -153,7 +153,7 @@ fn addresses(all: &Membership, node: NodeId) -> Vec<String> {
     links.into_iter().map(|link| link.address.clone()).collect()
 }
 
-/// How long to try to have the configuration loaded while another change of it is in progress.
+/// How long to retry a reload while another configuration change is in progress.
 const RELOAD_TIME: Duration = Duration::from_secs(30);
 const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 
@@ -188,7 +188,7 @@ fn cfg(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         return Ok(exit::OK);
     }
     if given.has("reopen-logs") {
-        // The daemon notices by itself if its log files were renamed.
+        // The daemon detects log rotation by itself.
         return Ok(exit::OK);
     }
     if given.has("kill") {
@@ -213,7 +213,7 @@ fn cfg(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     links(given, &all, out)
 }
 
-/// The lines of `-n`. As in Corosync, a node that no link reaches is left out.
+/// The output of `-n`. As in Corosync, unreachable nodes are omitted.
 fn reachable_nodes(all: &Membership) -> Vec<String> {
     let mut lines = Vec::new();
     for peer in all.health.peers.iter().filter(|peer| peer.links.iter().any(|link| link.up)) {
@@ -233,7 +233,7 @@ fn reachable_nodes(all: &Membership) -> Vec<String> {
     lines
 }
 
-/// `crm` has all nodes do this at the same moment, and takes a refusal for a failure.
+/// `crm` runs this on all nodes concurrently, and treats a rejection as a failure.
 fn reload() -> Result<(), ToolError> {
     let began = Instant::now();
     loop {

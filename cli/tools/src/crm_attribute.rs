@@ -34,7 +34,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("attr-name", ' ', "").alias("name"),
     value("attr-value", ' ', "").alias("update"),
     value("attr-id", ' ', "").alias("id"),
-    // Pacemaker demands a value, and does not use it.
+    // Pacemaker requires a value but ignores it.
     opt("delete-attr", ' ', Value::Optional, "").alias("delete"),
     flag("get-value", ' ', "").alias("query"),
     value("node-uname", 'U', "").alias("node"),
@@ -47,7 +47,6 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     out.status(done)
 }
 
-/// What is to be done.
 #[derive(Clone, Debug)]
 enum Command {
     Query,
@@ -307,7 +306,7 @@ fn update(job: &Job, value: &str, cib: &mut dyn Cib, out: &mut Out) -> Result<()
     result
 }
 
-/// Whether the search succeeded, with or without a result.
+/// Whether the search completed, with or without a match.
 trait Worked {
     fn is_ok_or_missing(&self) -> bool;
 }

@@ -1,4 +1,4 @@
-//! `crm_diff`: makes and applies patchsets.
+//! `crm_diff`: creates and applies patchsets.
 
 use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Doc, Style};

@@ -24,8 +24,8 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, ""),
 ];
 
-/// Whether the failures are to be cleared; `None` without a command. Old scripts clear them by
-/// setting the count to 0.
+/// Whether to clear the failures; `None` if no command is given. Old scripts clear them by setting the count
+/// to 0.
 fn clears(given: &Given, out: &mut Out) -> Option<bool> {
     let mut clears = None;
     for option in given.iter() {
@@ -80,8 +80,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     }
 }
 
-/// The total number of a resource's failures on a node, as text; INFINITY if any part of the sum
-/// is.
+/// A resource's total fail count on a node, as text; INFINITY if any term is.
 fn fail_count(
     node: &str,
     resource: &str,

@@ -23,7 +23,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     let mut args = vec!["-p"];
     args.extend(given.get("resource"));
-    // Agents give the lifetime; what people set by hand is meant to last.
+    // Agents always specify the lifetime; manually set scores default to permanent.
     args.extend(["-l", given.get("lifetime").unwrap_or("forever")]);
     for (name, letter) in [("node", "-N"), ("id", "-i"), ("update", "-v")] {
         if let Some(value) = given.get(name) {

@@ -60,7 +60,7 @@ const SUMMARY: [Section; 5] =
 const FENCING: [Section; 3] =
     [Section::FencingFailed, Section::FencingPending, Section::FencingDone];
 
-/// The sections that a name stands for.
+/// The sections that a name selects.
 fn named(name: &str) -> Option<Vec<Section>> {
     Some(match name.to_ascii_lowercase().as_str() {
         "attributes" => vec![Section::Attributes],
@@ -167,7 +167,7 @@ impl Choice {
     }
 }
 
-/// The sections that the command line asks for.
+/// The sections selected on the command line.
 fn choose(given: &Given, out: &Out) -> Result<Choice, ToolError> {
     let xml = out.is_xml();
     let mut choice = Choice { sections: default_sections(xml), bans: None, xml };
@@ -260,7 +260,7 @@ fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<()
     }
     let ms = given.get("interval").map_or(5000, |i| cib_model::parse_interval_ms(Some(i))).max(100);
     out.page.refresh_s = Some(ms.div_ceil(1000));
-    // A process in the background keeps running without the cluster, and reports that.
+    // A background process keeps running while the cluster is down, and reports that.
     let alone = crate::cib::env(BACKGROUND).is_some();
     loop {
         let live = match show_once(given, out, show, choice) {
@@ -289,7 +289,7 @@ fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<()
     }
 }
 
-/// Shows the state; returns whether it belongs to a running cluster.
+/// Shows the state; returns whether it came from a running cluster.
 fn show_once(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<bool, ToolError> {
     let (cluster, live) = load(given)?;
     let fencing = live && choice.sections.iter().any(|section| FENCING.contains(section));
@@ -316,10 +316,10 @@ fn fencing_history(given: &Given) -> Result<Fencing, ToolError> {
     Ok(Fencing::new(events, given.get("fence-history") == Some("3")))
 }
 
-/// Adds an attribute to each node that the others cannot fence, or not by every device: programs that
-/// read the output know attributes, and nothing else for that.
+/// Adds an attribute to each node that cannot be fenced, or not by every device. An attribute is the only
+/// form of this that parsers of the output understand.
 fn add_readiness(cluster: &mut Cluster) {
-    // The rest is shown without it.
+    // On error, show the status without readiness.
     let Ok(Response::Readiness(all)) = ask(&Request::Readiness) else { return };
     for readiness in all {
         let value = match readiness.state {
@@ -333,7 +333,7 @@ fn add_readiness(cluster: &mut Cluster) {
     }
 }
 
-/// The state, and whether it belongs to a running cluster.
+/// The state, and whether it came from a running cluster.
 fn load(given: &Given) -> Result<(Cluster, bool), ToolError> {
     let failed = |e: cib_store::StoreError| {
         let code = e.exit_code();

@@ -1,7 +1,7 @@
-//! `crm_report`: collects everything that is needed to analyse a problem later, in one archive.
+//! `crm_report`: collects diagnostic data in one archive.
 //!
-//! It contains a folder for each node. Secrets are removed from everything that is written: the
-//! values of options whose names suggest a secret, and similar text in logs.
+//! The archive has one directory per node. Secrets are redacted from all output: the values of options whose
+//! names suggest a secret, and similar text in logs.
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -49,13 +49,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("cts-log", ' ', "").idle("there are no logs of that test suite"),
 ];
 
-/// What `crm_report` prints before the name of what it has written.
+/// The message prefix before the path of the result.
 pub const COLLECTED: &str = "Collected results are available in ";
-/// Where plan inputs are kept.
+/// Directory of scheduler inputs.
 const INPUTS: &str = "/var/lib/pacemaker/pengine";
-/// The log of the daemon, unless `PCMK_logfile` names another one.
+/// The daemon's log, unless overridden by `PCMK_logfile`.
 const LOGFILE: &str = "/var/log/pacemaker/pacemaker.log";
-/// How much of a log is collected: its last 32 MiB, and as many lines of the journal as that has.
+/// Log limits: the last 32 MiB of a file, and a comparable number of journal lines.
 const LOG_MAX: u64 = 32 << 20;
 const JOURNAL_LINES_MAX: u64 = LOG_MAX / 128;
 const CONFIG: &str = "/etc/corosync/corosync.conf";
@@ -134,7 +134,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         tar.stdout(Stdio::from(io(&archive, file)?));
     }
     let packed = tar.status();
-    // A remaining file is only a copy.
+    // Ignore errors: any leftover files are only copies.
     let _ = fs::remove_dir_all(&target);
     if !packed.is_ok_and(|status| status.success()) {
         return Err(ToolError::new(exit::CANTCREAT, "tar could not make the archive"));
@@ -145,7 +145,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// A time given by the user, or a number of seconds ago.
+/// The user-specified time, or else `before_s` seconds ago.
 fn time(text: Option<&str>, before_s: u64) -> Result<SystemTime, ToolError> {
     let Some(text) = text else { return Ok(SystemTime::now() - Duration::from_secs(before_s)) };
     let date =
@@ -179,7 +179,7 @@ impl Report<'_> {
         nodes
     }
 
-    /// Adds the part of another node to `target`. Returns whether that worked.
+    /// Fetches another node's data into `target`. Returns whether that succeeded.
     fn fetch(&self, node: &str, target: &Path) -> bool {
         if node.starts_with('-') {
             return false;
@@ -205,7 +205,7 @@ impl Report<'_> {
         remote.wait().is_ok_and(|s| s.success()) && unpacked.is_ok_and(|s| s.success())
     }
 
-    /// Writes this node's part.
+    /// Collects the local node's data.
     fn collect(&self, folder: &Path) -> Result<(), ToolError> {
         io(folder, fs::DirBuilder::new().mode(0o700).create(folder))?;
         let put = |name: &str, text: &str| {
@@ -252,7 +252,7 @@ impl Report<'_> {
         self.inputs(folder)
     }
 
-    /// The plan inputs from the requested period.
+    /// Collects the scheduler inputs from the requested period.
     fn inputs(&self, folder: &Path) -> Result<(), ToolError> {
         let Ok(entries) = fs::read_dir(INPUTS) else { return Ok(()) };
         let target = folder.join("pengine");
@@ -285,8 +285,7 @@ impl Report<'_> {
         output(&mut journal).unwrap_or_else(|| "no journal is available on this node\n".into())
     }
 
-    /// The text without anything that looks like a secret: the value after `=` or `:` that follows
-    /// a suspicious name.
+    /// Redacts probable secrets: the value after `=` or `:` that follows a suspicious name.
     fn clean(&self, text: &str) -> String {
         let pattern =
             format!(r#"(?i)(\b\w*(?:{})\w*"?\s*[=:]\s*)("[^"]*"|\S+)"#, self.secret.as_str());
@@ -296,7 +295,7 @@ impl Report<'_> {
         }
     }
 
-    /// A CIB without the values of secret options.
+    /// Redacts the values of secret options in a CIB.
     fn clean_cib(&self, doc: &mut Doc) {
         let secret = |n: &cib_xml::Node<'_>| {
             n.attr("name").is_some_and(|name| self.secret.is_match(name))
@@ -317,9 +316,9 @@ impl Report<'_> {
     }
 }
 
-/// The log files that this node's configuration names, each with its name in the report.
+/// The locally configured log files, each with its name in the report.
 fn configured_logs() -> Vec<(String, PathBuf)> {
-    // A report is most needed where something is broken, so it goes on with the defaults.
+    // Fall back to the defaults: a report is needed most when something is broken.
     let read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
         Err(error) if !error.is_missing() => {
             complain!("warning: {error}; a log that it names is not collected");
@@ -342,9 +341,9 @@ fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBu
     files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
 }
 
-/// The end of a log of any size, from the beginning of a line on.
+/// The tail of a log of any size, starting at a line boundary.
 fn end_of(path: &Path, max: u64) -> std::io::Result<String> {
-    // A pipe would be waited for.
+    // Opening a FIFO would block.
     if !fs::metadata(path)?.is_file() {
         return Err(std::io::ErrorKind::InvalidInput.into());
     }

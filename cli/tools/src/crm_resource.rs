@@ -95,12 +95,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// A command and its requirements.
 struct Command {
     option: &'static str,
-    /// Whether it needs a resource.
+    /// Whether the command requires a resource.
     resource: bool,
     node: bool,
-    /// Whether it looks up the resource.
+    /// Whether the command looks up the resource.
     find: bool,
-    /// Whether it refuses single instances of clones.
+    /// Whether the command rejects individual clone instances.
     whole: bool,
 }
 
@@ -152,7 +152,7 @@ const MORE: [Command; 6] = [
     command("wait", false, false, false),
 ];
 
-/// The commands that change the CIB or ask the cluster.
+/// The commands that modify the CIB or send requests to the cluster.
 const CHANGING: [&str; 12] = [
     "ban",
     "cleanup",
@@ -187,13 +187,13 @@ impl Work<'_> {
         self.rsc.ok_or(ToolError::new(exit::USAGE, "Must supply a resource ID with -r/--resource"))
     }
 
-    /// The configuration of a resource as it is, which may be of an older schema.
+    /// A resource's original configuration, which may use an older schema.
     fn element(&self, id: &str) -> Option<Node<'_>> {
         let resources = cib_model::section(self.cluster.doc.root(), "resources")?;
         resources.descendants().find(|n| n.attr("id") == Some(id))
     }
 
-    /// What the name refers to. The plain name of a cloned resource means all of its instances.
+    /// The resources that the name matches. The plain name of a cloned resource matches all its instances.
     fn instances(&self) -> Vec<usize> {
         let Some(at) = self.rsc else { return Vec::new() };
         let rsc = self.cluster.rsc(at);
@@ -204,13 +204,12 @@ impl Work<'_> {
         all.filter(|(_, other)| other.def.id == rsc.def.id).map(|(ix, _)| ix).collect()
     }
 
-    /// The instance on the node that was given, or else on the local one; if there is none, the
-    /// first.
+    /// The instance on the given node (default: local), or else the first instance.
     fn instance_here(&self) -> Result<usize, ToolError> {
         self.here(&self.instances()).map_or_else(|| self.rsc(), Ok)
     }
 
-    /// Which of several instances is active on the node that was given, or else on the local one.
+    /// The instance that is active on the given node (default: local).
     fn here(&self, instances: &[usize]) -> Option<usize> {
         if instances.len() < 2 {
             return None;
@@ -220,7 +219,7 @@ impl Work<'_> {
         instances.iter().copied().find(|ix| self.cluster.rsc(*ix).nodes.iter().any(is_there))
     }
 
-    /// Makes these changes as one.
+    /// Applies these changes atomically.
     fn commit(&mut self, steps: Vec<Operation>) -> Result<(), ToolError> {
         self.cib.apply_all(steps, false).map_err(refused)
     }
@@ -230,7 +229,7 @@ impl Work<'_> {
     }
 }
 
-/// The name by which agents and the history know a resource: anonymous instances have no number.
+/// The resource name used by agents and the history: anonymous instances have no number.
 fn agent_name(rsc: &RscView) -> &str {
     rsc.history_id.as_deref().unwrap_or(&rsc.shown_id)
 }
@@ -421,7 +420,7 @@ fn list_options(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         Some("fencing") => crate::options::Kind::Fencing,
         Some("primitive") => crate::options::Kind::Primitive,
         _ => {
-            // In plain text, as for any option that cannot be parsed.
+            // Report in plain text, like any option parsing error.
             *out = Out::plain("crm_resource");
             return usage("Error parsing option --list-options");
         }

@@ -1,4 +1,4 @@
-//! `crm_rule`: tells whether rules with dates are in effect.
+//! `crm_rule`: checks whether date-based rules are in effect.
 
 use std::cmp::Ordering;
 
@@ -19,10 +19,9 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("xml-text", 'X', "Use this text as the CIB, - for the standard input"),
 ];
 
-/// The result.
 enum Verdict {
     InEffect,
-    /// As `InEffect`, of a rule that has no beginning and no end.
+    /// Like `InEffect`, for a rule without start or end.
     Satisfied,
     Expired,
     NotYet,
@@ -70,7 +69,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     Ok(last)
 }
 
-/// Logs what is wrong with a text, and where.
+/// Logs a parse error with its position.
 fn log(text: &str, error: &cib_xml::ParseError) {
     // Text that does not begin like XML is not analysed further.
     let start = text.len() - text.trim_start().len();

@@ -211,7 +211,7 @@ fn create_empty(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     enter(given, out, name, CREATED)
 }
 
-/// Refuses a dangerous command without `--force`.
+/// Rejects a dangerous command without `--force`.
 fn unless_forced(given: &Given, name: &str, what: &str, of: &str) -> Result<(), ToolError> {
     if given.has("force") {
         return Ok(());

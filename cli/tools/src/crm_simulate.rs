@@ -64,7 +64,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("quiet", 'Q', "Print only what was requested"),
 ];
 
-/// What all steps share.
+/// State shared by all steps.
 struct Session<'a> {
     given: &'a Given,
     out: &'a mut Out,
@@ -92,8 +92,7 @@ fn write_file(path: &str, text: &str) -> Result<(), ToolError> {
         .map_err(|e| ToolError::new(exit::CANTCREAT, format!("Couldn't write {path}: {e}")))
 }
 
-/// Leaks values that are no longer needed: freeing a large structure takes longer than the end of
-/// the process.
+/// Leaks values that are no longer needed: freeing a large structure is slower than exiting.
 fn left_over<T>(done: T) {
     std::mem::forget(done);
 }

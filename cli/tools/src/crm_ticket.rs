@@ -100,7 +100,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         && !given.has("force")
     {
         let error = refuse(ticket, cib_model::is_true(*value), out);
-        // From any other status, booth before 1.2 concludes that a call can change only one attribute.
+        // On any other status, booth before 1.2 assumes that one call can change only one attribute.
         return Err(ToolError { exit: exit::INSUFFICIENT_PRIV, ..error });
     }
     match tickets::change(&doc, ticket, &changes) {
@@ -109,8 +109,8 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-/// The new values of attributes, `None` for those to delete. There may be several, which change in one
-/// step: booth grants a ticket and notes until when.
+/// New attribute values; `None` deletes. Several may change atomically, as when booth grants a ticket and
+/// records its expiry.
 fn changes(given: &Given) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
     let mut changes = Vec::new();
     let counts = |name: &str| COMMANDS.contains(&name) || name == "attr-value";

@@ -69,18 +69,17 @@ fn load(given: &Given) -> Result<Doc, ToolError> {
     connect().map_err(failed)?.read().map_err(failed)
 }
 
-/// The findings.
 #[derive(Default)]
 struct Findings {
     errors: usize,
     warnings: usize,
     /// In order, each with whether it is an error; the verbosity decides which are shown.
     lines: Vec<(bool, String)>,
-    /// What is valid, but has no effect.
+    /// Settings that are valid but have no effect.
     idle: Vec<String>,
-    /// Why the checks ended early.
+    /// The reason why the checks were aborted.
     unusable: Option<String>,
-    /// Whether the cluster trusts nodes that it has not seen.
+    /// Whether the cluster assumes that unseen nodes are down.
     blind_faith: bool,
 }
 
@@ -96,7 +95,7 @@ impl Findings {
     }
 }
 
-/// How the scheduler's warnings about the configuration begin; others are about the state.
+/// Prefixes of scheduler warnings about the configuration, as opposed to the state.
 const ABOUT_CONFIGURATION: [&str; 7] = [
     "Cannot invert ",
     "Ignoring ",
@@ -187,7 +186,7 @@ fn check(mut doc: Doc) -> Findings {
     found
 }
 
-/// Brings the configuration to the latest schema. Returns whether there is a way.
+/// Upgrades the configuration to the latest schema. Returns whether that succeeded.
 fn upgrade(doc: &mut Doc, found: &mut Findings) -> bool {
     let mut dropped = Vec::new();
     let upgraded = cib_schema::upgrade_told(doc, None, &mut |step| {
@@ -196,7 +195,7 @@ fn upgrade(doc: &mut Doc, found: &mut Findings) -> bool {
         }
     });
     for what in dropped {
-        // Whole resources are worse than settings that are said in another way now.
+        // Dropped resources are errors; dropped legacy settings are only warnings.
         match what.ends_with("are no longer supported") {
             true => found.error(&format!("Ignoring {what}")),
             false => found.idle.push(format!("Ignoring {what}")),
@@ -207,7 +206,7 @@ fn upgrade(doc: &mut Doc, found: &mut Findings) -> bool {
 
 fn report(found: &Findings, out: &mut Out) -> i32 {
     let verbose = out.is_xml() || (out.verbose > 0 && !out.quiet);
-    // For programs, the configuration is valid.
+    // In XML output, ineffective settings are not reported: the configuration is valid.
     if verbose && !out.is_xml() {
         found.idle.iter().for_each(|text| out.error(&format!("warning: {text}")));
     }

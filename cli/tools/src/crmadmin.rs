@@ -14,9 +14,9 @@ use crate::live::ask;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
-/// How long another node has to answer without `--timeout`, as in Pacemaker.
+/// Default timeout for another node's response, as in Pacemaker.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before a node that has not answered is asked again.
+/// Retry interval for an unresponsive node.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -100,8 +100,8 @@ fn info() -> Result<Info, ToolError> {
     }
 }
 
-/// Asks the node that `choose` picks until it answers or the timeout expires. Scripts such as DRBD's fence
-/// handler take an answer as proof that the node is alive, so the local view of the membership is not enough.
+/// Pings the node that `choose` picks until it responds or the timeout expires. Scripts such as DRBD's fence
+/// handler treat a response as proof of liveness, so the local membership view is not enough.
 fn ping(given: &Given, choose: impl Fn(&Info) -> Option<String>) -> Result<Pong, ToolError> {
     let ms = given.get("timeout").map(|text| cib_model::parse_interval_ms(Some(text)));
     let timeout = ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms.into()));
@@ -182,7 +182,7 @@ fn state_of(given: &Given, node: &str, info: &Info) -> Result<(String, String), 
     Ok((name.clone(), state))
 }
 
-/// The state of a node whose release does not report it. That of the DC follows from the CIB.
+/// The state of a node whose release does not report it. The DC's state is derived from the CIB.
 fn derived_state(node: &str, info: &Info) -> Result<&'static str, ToolError> {
     if info.dc.as_deref() != Some(node) {
         return Ok("S_NOT_DC");

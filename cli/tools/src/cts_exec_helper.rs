@@ -1,5 +1,5 @@
-//! `cts-exec-helper`: makes one call to an executor that runs alone, and waits for one event. Test
-//! suites for Pacemaker's executor use it.
+//! `cts-exec-helper`: makes one call to a stand-alone executor, and waits for one event. Used by test suites
+//! for Pacemaker's executor.
 
 use std::process;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("tls", 'S', "").idle("the executor is on this host"),
 ];
 
-/// The time limit unless one is given.
+/// Default timeout.
 const PATIENCE_MS: u64 = 30_000;
 
 pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
@@ -82,7 +82,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
     let timeout_ms = number(given, "timeout")?.unwrap_or(PATIENCE_MS);
     limit(timeout_ms);
-    // It listens before it calls, so that it misses nothing.
+    // Subscribe before the call, so that no event is missed.
     let mut events = connect()?;
     ask(&mut events, Command::Listen { client: process::id() })?;
     let mut awaited = given.get("listen").map(str::to_owned);
@@ -198,7 +198,7 @@ fn refusal(error: Error) -> ToolError {
     ToolError::new(exit::ERROR, error.to_string())
 }
 
-/// Ends this program when the time is over.
+/// Exits this program on timeout.
 fn limit(ms: u64) {
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(ms));
@@ -207,7 +207,7 @@ fn limit(ms: u64) {
     });
 }
 
-/// An event as the test suites write it.
+/// Formats an event as the test suites expect.
 fn text(event: &Event) -> String {
     let (kind, action, code, status) = match &event.kind {
         EventKind::Added => ("register", "none", exit::OK, Status::Done),

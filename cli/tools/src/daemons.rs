@@ -1,4 +1,4 @@
-//! Answers questions of other programs to Pacemaker's daemons, about options and versions.
+//! Emulates the option and version queries that other programs send to Pacemaker's daemons.
 
 use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
 use crm_api::Request;
@@ -17,7 +17,7 @@ pub(crate) const ALONE_OPTIONS: &[Opt] = &[
     value("logfile", 'l', "Log to this file as well"),
 ];
 
-/// A daemon that is to run alone, without a cluster.
+/// A request to run a daemon stand-alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alone {
     /// The name of Pacemaker's daemon.
@@ -26,13 +26,13 @@ pub struct Alone {
     pub log: Option<String>,
 }
 
-/// What the daemon `name` is to do if it is called with `args`; `None` if that is only a question,
-/// or wrong, and [`run`](crate::run) answers it.
+/// Parses `args` for the daemon `name`; `None` for a query or invalid arguments, which [`run`](crate::run)
+/// handles.
 pub fn alone(name: &str, args: &[String]) -> Option<Alone> {
     let name = crm_ipc::ALONE.into_iter().find(|known| *known == name)?;
     let given = args::parse(ALONE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
     let log = given.get("logfile").map(str::to_owned);
-    // In a cluster, Pacemaker's executor is not different from one that runs alone.
+    // Pacemaker's executor behaves the same in a cluster and stand-alone.
     let asked = given.has("stand-alone") || (name == crm_ipc::EXECUTOR && log.is_some());
     asked.then_some(Alone { name, log })
 }
@@ -42,17 +42,17 @@ pub(crate) const REMOTE_OPTIONS: &[Opt] = &[
     value("logfile", 'l', "Log to this file as well"),
 ];
 
-/// The daemon of a remote node that is to run.
+/// A request to run the remote node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
-    /// The port, if it is not the configured one.
+    /// Overrides the configured port.
     pub port: Option<u16>,
     /// A file to log to.
     pub log: Option<String>,
 }
 
-/// What `pacemaker-remoted` is to do if it is called with `args`; `None` if this is another name, or
-/// only a question, or wrong, and [`run`](crate::run) answers it.
+/// Parses `args` for `pacemaker-remoted`; `None` for another name, a query or invalid arguments, which
+/// [`run`](crate::run) handles.
 pub fn remote(name: &str, args: &[String]) -> Option<Remote> {
     if name != REMOTE_DAEMON {
         return None;
@@ -68,7 +68,7 @@ pub fn remote(name: &str, args: &[String]) -> Option<Remote> {
     Some(Remote { port, log: given.get("logfile").map(str::to_owned) })
 }
 
-/// The daemon of a remote node was called in a way that [`remote`] does not take.
+/// Handles invocations of the remote node daemon that [`remote`] does not accept.
 pub(crate) fn remote_refused(_: &Given, out: &mut Out) -> i32 {
     out.fail(
         "--port needs a number from 1 to 65535, and no other arguments are allowed; see --help",
@@ -95,10 +95,10 @@ pub(crate) const COROSYNC_OPTIONS: &[Opt] = &[
 const REMOTE_DAEMON: &str = "pacemaker-remoted";
 
 const CONFIG: &str = "/etc/corosync/corosync.conf";
-/// What Corosync ends with if its configuration is wrong.
+/// Corosync's exit status for an invalid configuration.
 const BAD_CONFIG: i32 = 8;
 
-/// The Corosync release that programs may assume.
+/// The Corosync version reported to other programs.
 const MEMBERSHIP_RELEASE: &str = "3.1.9";
 
 /// The features of the cluster, for programs that check them.
@@ -110,7 +110,7 @@ pub(crate) fn features_text() -> String {
     format!("Pacemaker {RELEASE} (Build: Systole-{own}): {FEATURES}")
 }
 
-/// The format of a version: programs look for the release number after the name.
+/// Version output; programs expect the release number after the name.
 pub(crate) fn version_text(name: &str) -> Option<String> {
     let own = env!("CARGO_PKG_VERSION");
     Some(match name {
@@ -122,8 +122,8 @@ pub(crate) fn version_text(name: &str) -> Option<String> {
     })
 }
 
-/// A daemon called by its own name. As all daemons are started as `systole daemon`, this only
-/// answers questions.
+/// Handles a daemon invoked by its Pacemaker name. All daemons run as `systole daemon`, so this only answers
+/// queries.
 pub(crate) fn daemon(given: &Given, out: &mut Out) -> i32 {
     let name = out.tool.clone();
     match given.rest.first().map(String::as_str) {
@@ -141,7 +141,7 @@ pub(crate) fn daemon(given: &Given, out: &mut Out) -> i32 {
     }
 }
 
-/// A daemon that has no options of the cluster.
+/// Handles a daemon that has no cluster options.
 pub(crate) fn silent_daemon(_: &Given, out: &mut Out) -> i32 {
     let name = out.tool.clone();
     not_started(&name, out)
@@ -230,7 +230,7 @@ fn metadata(daemon: &str) -> Element {
         .child(parameters)
 }
 
-/// An option under its current name and its former one: programs may know either.
+/// An option under its current and legacy names, since programs may use either.
 fn names(option: &OptionDef) -> Vec<Element> {
     std::iter::once(option.name).chain(option.former).map(|name| parameter(name, option)).collect()
 }

@@ -1,4 +1,4 @@
-//! Dates, durations and periods in ISO 8601, with reasons for invalid ones.
+//! ISO 8601 dates, durations and periods, with diagnostics for invalid input.
 
 use crate::log;
 
@@ -19,13 +19,9 @@ pub struct Date {
 /// A duration, in components of varying length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Duration {
-    /// Years.
     pub years: i64,
-    /// Months.
     pub months: i64,
-    /// Days.
     pub days: i64,
-    /// Seconds.
     pub seconds: i64,
 }
 
@@ -96,7 +92,7 @@ impl Date {
         Date::local(since.map_or(0, |d| i64::try_from(d.as_secs()).unwrap_or(0)))
     }
 
-    /// The same for the policy engine.
+    /// Converts to the policy engine's time type.
     pub fn time(self) -> cib_model::Time {
         cib_model::Time { seconds: self.epoch(), offset: i32::try_from(self.offset).unwrap_or(0) }
     }
@@ -111,12 +107,11 @@ impl Date {
         Date::from_epoch(self.epoch())
     }
 
-    /// The year.
     pub fn year(self) -> i64 {
         civil(self.days).0
     }
 
-    /// The same day of a later year, as Pacemaker counts: a year after 29 February it is 1 March.
+    /// Adds years as Pacemaker does: one year after 29 February is 1 March.
     fn plus_years(self, years: i64) -> Date {
         let year = self.year();
         let day = self.days - days_of(year, 1, 1);
@@ -387,7 +382,7 @@ impl Duration {
         Some(out)
     }
 
-    /// In readable form.
+    /// Formats the duration for display.
     pub fn text(self) -> String {
         let s = |n: i64| if n == 1 { "" } else { "s" };
         let mut out = String::new();
@@ -405,7 +400,7 @@ impl Duration {
         }
         if self.seconds.abs() >= 60 {
             let total = self.seconds.abs();
-            // What is left of the seconds goes by the number of all, so it is never one.
+            // The remainder is pluralized by the total, so it is always "seconds".
             let parts =
                 [(total / 3600, "hour"), (total / 60 % 60, "minute"), (total % 60, "seconds")];
             let words: Vec<String> = parts

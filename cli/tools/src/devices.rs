@@ -21,11 +21,11 @@ use crate::secrets;
 
 type Options = Vec<(String, String)>;
 
-/// How much of an agent's complaints is read.
+/// Maximum bytes of agent stderr to read.
 const TEXT_MAX: u64 = 1 << 16;
 
-/// The program that has the built-in agents. The web server uses this crate as well, and is installed
-/// beside it.
+/// The binary that contains the built-in agents. The web server also uses this crate, and is installed next
+/// to it.
 pub(crate) fn program() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
     let name = own.file_name().unwrap_or_default().to_string_lossy();
@@ -185,15 +185,15 @@ fn device(id: &str) -> Result<Device, ToolError> {
         .ok_or_else(|| ToolError::new(exit::NOSUCH, format!("fence device '{id}' does not exist")))
 }
 
-/// The agent that asks a device. The built-in one for SBD finds the node's disks by itself.
+/// The agent used to query a device. The built-in SBD agent finds the node's disks by itself.
 fn agent_for<'a>(device: &'a Device, options: &Options) -> &'a str {
     if lacks_sbd_disks(&device.agent, options) { "fence_systole_sbd" } else { &device.agent }
 }
 
-/// Whether a device answers within this time.
+/// Checks that a device responds within the timeout.
 ///
 /// # Errors
-/// Why it does not.
+/// The reason for the failure.
 pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
     let options = device.options("monitor", None, None);
     let options = secrets::fill_in(&device.id, options).map_err(|error| error.text)?;
@@ -205,16 +205,16 @@ pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
     }
 }
 
-/// Runs an agent for this time at most. Returns how it ended, and what it complained about.
+/// Runs an agent with a timeout. Returns its exit status and stderr.
 ///
 /// # Errors
-/// If it cannot be run, or takes longer.
+/// If the agent cannot be executed or times out.
 pub(crate) fn judge(
     agent: &mut Command,
     options: &Options,
     patience: Duration,
 ) -> Result<(ExitStatus, String), String> {
-    // Programs that the agent leaves behind may keep a pipe open for ever.
+    // Use a memfd: processes that outlive the agent could keep a pipe open indefinitely.
     let said = memfd_create("complaints", MFdFlags::MFD_CLOEXEC).map_err(|e| e.to_string())?;
     let mut said = File::from(said);
     agent.stderr(said.try_clone().map_err(|e| e.to_string())?).stdout(Stdio::null());
@@ -225,7 +225,7 @@ pub(crate) fn judge(
             Some(status) => break status,
             None if begun.elapsed() < patience => std::thread::sleep(Duration::from_millis(20)),
             None => {
-                // It may have ended just now.
+                // The agent may have just exited.
                 let _ = child.kill().and_then(|()| child.wait());
                 return Err(format!("it takes longer than {} s", patience.as_secs()));
             }

@@ -1,8 +1,7 @@
-//! `dlm_stonith`: has the cluster fence nodes for the distributed lock manager (DLM).
+//! `dlm_stonith`: requests fencing on behalf of the distributed lock manager (DLM).
 //!
-//! `dlm_controld` runs it for each node that it has lost, and frees the locks of that node once this has
-//! ended with 0. The standard input says which node that is and when it was lost, as `node=2` and
-//! `fail_time=1700000000`, each on a line.
+//! `dlm_controld` runs this for each lost node, and releases that node's locks once it exits with 0. Standard
+//! input gives the node and the time of its loss, as lines `node=2` and `fail_time=1700000000`.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -17,16 +16,16 @@ use crate::input::read_text;
 use crate::live::ask;
 use crate::output::Out;
 
-/// How long nothing may happen to the node before this requests its fence. The cluster usually does so
-/// itself: it knows who may return, and which of two halves is to survive. The lock manager of a node that has
-/// been restarted is about to join, and then nothing is to be done.
+/// Grace period without activity on the node before requesting a fence. The cluster usually fences by itself:
+/// it knows which nodes may return, and which partition should survive an even split. The lock manager of a
+/// restarted node is about to join, and then no action is needed.
 const GRACE_S: u32 = 10;
-/// When to give up. `dlm_controld` tries again.
+/// Overall timeout; `dlm_controld` retries.
 const PATIENCE_S: u32 = 300;
-/// How long one run of a fence agent may take.
+/// Timeout for one fence agent run.
 const TIMEOUT_MS: u64 = 120_000;
-/// Two nodes that were apart for a moment have each other fenced. The one with the lower id goes first, as
-/// when the cluster decides.
+/// Delay that resolves a fence race between two briefly partitioned nodes. The lower node id goes first, as
+/// in the cluster's own fencing.
 const YIELD_MS: u64 = 5000;
 
 pub(crate) fn run(_: &Given, out: &mut Out) -> i32 {
@@ -43,14 +42,14 @@ struct Loss {
     at_s: u64,
 }
 
-/// What is to be done about it.
+/// The next step for a lost node.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Nothing: the node has been fenced.
+    /// The node has been fenced.
     Done,
     /// Wait: the cluster is fencing the node, or expects its return.
     Busy,
-    /// Wait: the cluster may be about to.
+    /// Wait: the cluster may be about to fence the node.
     Idle,
     /// Fence the node of this name.
     Fence(String),
@@ -76,7 +75,7 @@ impl Loss {
         }
     }
 
-    /// Waits until the node has been fenced, and requests that if nobody else does.
+    /// Waits until the node has been fenced, requesting the fence if the cluster does not.
     fn fence(&self) -> Result<(), ToolError> {
         let mut idle_s = 0;
         for _ in 0..PATIENCE_S {
@@ -108,13 +107,12 @@ impl Loss {
         Err(ToolError::new(exit::TIMEOUT, text))
     }
 
-    /// `idle_s`: for how long nothing has happened to the node.
+    /// `idle_s` is the time since the last activity on the node.
     fn step(&self, info: &Info, history: &[(Record, u64)], idle_s: u32) -> Result<Step, ToolError> {
         let node = info.nodes.iter().find(|(id, ..)| id.0 == self.node);
         let unknown = || ToolError::new(exit::NOSUCH, format!("no node has the id {}", self.node));
         let (_, name, _) = node.ok_or_else(unknown)?;
-        // The times in the history do not say which start of the node a fence has ended, and come from the
-        // clocks of other nodes.
+        // History timestamps do not identify the fenced incarnation, and come from other nodes' clocks.
         let lost_by_ms = self.at_s.saturating_add(1).saturating_mul(1000);
         let has_ended = |(fenced, back_ms): &(String, Option<u64>)| {
             fenced == name && back_ms.is_none_or(|back_ms| lost_by_ms <= back_ms)
@@ -168,10 +166,10 @@ mod tests {
     fn only_a_fence_after_the_loss_frees_the_locks() {
         for (name, back_ms, is_done) in [
             ("n2", None, true),
-            // It had been fenced earlier, and was back before the loss, or perhaps so.
+            // Fenced earlier, and rejoined before the loss, or possibly so.
             ("n2", Some(99_000), false),
             ("n2", Some(100_999), false),
-            // It was back after the loss.
+            // Rejoined after the loss.
             ("n2", Some(101_000), true),
             ("n1", None, false),
         ] {
@@ -179,7 +177,7 @@ mod tests {
             let step = LOSS.step(&seen, &[], 0).unwrap();
             assert_eq!(step == Step::Done, is_done, "{name} {back_ms:?}");
         }
-        // It may have been for an earlier start of the node.
+        // The fence may have targeted an earlier incarnation.
         let step = LOSS.step(&info(), &fence("reboot", State::Done), 0).unwrap();
         assert_eq!(step, Step::Idle);
     }

@@ -1,4 +1,4 @@
-//! Why a tool fails.
+//! The tools' error type.
 
 use cib_store::StoreError;
 
@@ -9,12 +9,11 @@ use crate::exit;
 pub struct ToolError {
     /// One of the statuses in [`crate::exit`].
     pub exit: i32,
-    /// The message; empty if the exit status says it all.
+    /// The message; empty if the exit status is sufficient.
     pub text: String,
 }
 
 impl ToolError {
-    /// An error with this exit status and message.
     pub fn new(exit: i32, text: impl Into<String>) -> ToolError {
         ToolError { exit, text: text.into() }
     }

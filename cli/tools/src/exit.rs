@@ -4,33 +4,33 @@
 pub const OK: i32 = 0;
 /// Unspecified error.
 pub const ERROR: i32 = 1;
-/// A parameter is wrong.
+/// Invalid parameter.
 pub const INVALID_PARAM: i32 = 2;
 /// Not supported.
 pub const UNIMPLEMENTED: i32 = 3;
-/// The user may not do that.
+/// Permission denied.
 pub const INSUFFICIENT_PRIV: i32 = 4;
-/// The command line is wrong.
+/// Invalid command line.
 pub const USAGE: i32 = 64;
-/// The data given is wrong.
+/// Invalid input data.
 pub const DATAERR: i32 = 65;
-/// A file to read is not there.
+/// Input file not found.
 pub const NOINPUT: i32 = 66;
-/// The host is not known.
+/// Unknown host.
 pub const NOHOST: i32 = 68;
-/// A file of the system is not there.
+/// System file not found.
 pub const OSFILE: i32 = 72;
-/// A file cannot be made.
+/// Output file cannot be created.
 pub const CANTCREAT: i32 = 73;
-/// The object has another form than expected.
+/// The object has an unexpected format.
 pub const PROTOCOL: i32 = 76;
-/// The configuration is wrong.
+/// Invalid configuration.
 pub const CONFIG: i32 = 78;
-/// There is no connection.
+/// Not connected.
 pub const DISCONNECT: i32 = 102;
 /// The digests differ.
 pub const DIGEST: i32 = 104;
-/// What was asked for is not there.
+/// The requested object does not exist.
 pub const NOSUCH: i32 = 105;
 /// Needs `--force`.
 pub const UNSAFE: i32 = 107;
@@ -42,7 +42,7 @@ pub const MULTIPLE: i32 = 109;
 pub const UNSATISFIED: i32 = 113;
 /// No DC has been elected yet.
 pub const NO_DC: i32 = 114;
-/// The time is over.
+/// Timed out.
 pub const TIMEOUT: i32 = 124;
 
 /// Code, name, text.
@@ -144,7 +144,7 @@ pub const RETURNS: &[Row] = &[
     (0, "pcmk_rc_ok", "OK"),
 ];
 
-/// Codes of former interfaces that are not system errors.
+/// Codes of legacy interfaces that are not system errors.
 pub const LEGACY: &[Row] = &[
     (201, "pcmk_err_generic", "Error"),
     (202, "pcmk_err_no_quorum", "Operation requires quorum"),

@@ -1,4 +1,4 @@
-//! Results as an HTML page, made from the lists and titles of the text output.
+//! Renders results as an HTML page, from the lists and titles of the text output.
 
 use cib_xml::{escape_text, open_tag};
 
@@ -26,8 +26,8 @@ impl Page {
         }
     }
 
-    /// A page with the content of `text` in the format of [`crate::output::Out`]: list entries
-    /// begin with `* `, indented by two blanks for each level, and titles end with a colon.
+    /// Renders `text`, in the format of [`crate::output::Out`]: list entries begin with `* `, indented by two
+    /// spaces per level, and titles end with a colon.
     pub(crate) fn write(&self, tool: &str, text: &str) -> String {
         let mut out = String::from(if self.cgi { "Content-Type: text/html\n\n" } else { "" });
         out.push_str("<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n");

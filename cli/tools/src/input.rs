@@ -10,17 +10,17 @@ use crate::args::Given;
 use crate::error::ToolError;
 use crate::exit;
 
-/// The maximum size of a file, also unpacked: a small compressed file can expand to any size.
+/// Maximum file size, also after decompression: a small compressed file can expand to any size.
 const FILE_MAX: u64 = 1 << 30;
 
-/// The text of a file; files compressed with bzip2, as inputs of plans are, are unpacked.
+/// Reads a file, decompressing bzip2, which scheduler inputs use.
 ///
 /// # Errors
-/// If it cannot be read.
+/// If the file cannot be read.
 pub fn read_file(path: &Path) -> Result<String, text_files::Error> {
     let name = path.display().to_string();
     let mut file = BufReader::new(text_files::open(path, FILE_MAX)?);
-    // If this fails, so does reading.
+    // If this fails, the read below fails too.
     match file.fill_buf().is_ok_and(|start| start.starts_with(b"BZh")) {
         true => text_files::read_from(&name, BzDecoder::new(file), FILE_MAX),
         false => text_files::read_from(&name, file, FILE_MAX),
@@ -52,10 +52,10 @@ pub fn read_text(path: &str) -> Result<String, ToolError> {
     })
 }
 
-/// XML from the command line, as it would be read from a file.
+/// Normalizes XML from the command line as if it were read from a file.
 ///
 /// # Errors
-/// If it has a document type that cannot be left out.
+/// If it has a DOCTYPE that cannot be stripped.
 pub(crate) fn argument(text: &str) -> Result<String, ToolError> {
     text_base::without_doctype(text.trim_start_matches('\u{feff}').to_owned())
         .map_err(|e| ToolError::new(exit::DATAERR, format!("Couldn't parse input XML: {e}")))
@@ -64,13 +64,13 @@ pub(crate) fn argument(text: &str) -> Result<String, ToolError> {
 /// Parses `text` as XML.
 ///
 /// # Errors
-/// If it is none.
+/// If `text` is not well-formed.
 pub fn parse(text: &str, what: &str) -> Result<Doc, ToolError> {
     Doc::parse(text)
         .map_err(|e| ToolError::new(exit::DATAERR, format!("Couldn't parse {what}: {e}")))
 }
 
-/// Adds an empty status to a CIB that has none: people keep only the configuration in files.
+/// Adds an empty status to a CIB that has none: files often contain only the configuration.
 pub fn complete(doc: &mut Doc) {
     let root = doc.root();
     if root.name() == "cib" && root.child("status").is_none() {

@@ -57,7 +57,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), String> {
     Ok(())
 }
 
-/// An incomplete file would be taken for a key, so it is deleted.
+/// Deletes the file on failure, because a partial file would be mistaken for a key.
 fn write(path: &Path, key: &[u8]) -> std::io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(0o400).open(path)?;
     let written = file

@@ -1,8 +1,7 @@
 //! Pacemaker's and Corosync's tools under their own names.
 //!
-//! [`run`] is called with the name under which the binary was started and the arguments after it.
-//! Each tool is a module with its options as a table and a function that does the work; results go
-//! to [`output::Out`], which prints them as text or XML.
+//! [`run`] takes the binary's invocation name and its arguments. Each tool is a module with an option table
+//! and an entry function; results go to [`output::Out`], which prints them as text or XML.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
@@ -85,13 +84,13 @@ type Run = fn(&Given, &mut Out) -> i32;
 
 /// One of the tools.
 pub struct Tool {
-    /// The name that it is called by.
+    /// The invocation name.
     pub name: &'static str,
-    /// What it does.
+    /// One-line description.
     pub about: &'static str,
-    /// Its options, without those that [all tools have](args::COMMON).
+    /// Options, excluding the [common ones](args::COMMON).
     pub options: &'static [Opt],
-    /// Whether it has arguments that belong to no option.
+    /// Whether the tool takes positional arguments.
     pub takes_words: bool,
     /// Whether long options may be abbreviated, because the original uses getopt.
     abbreviations: bool,
@@ -325,7 +324,7 @@ const NAMES: [&str; TABLE.len()] = {
     names
 };
 
-/// The schema of results as XML, as RELAX NG: `api/api-result.rng`, for programs that read it.
+/// The RELAX NG schema of XML results, `api/api-result.rng`, for programs that read it.
 pub fn results_schema() -> String {
     cib_schema::relax_ng_of(include_str!("results.grammar"))
 }
@@ -362,7 +361,7 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
             out.fail(&format!("warning: --{} has no effect: {why}", opt.long));
         }
     }
-    // Pacemaker's tools ignore such words, so scripts may have some.
+    // Pacemaker's tools ignore extra arguments, so scripts may pass some.
     if let (false, Some(word)) = (tool.takes_words, given.rest.first()) {
         out.fail(&format!("warning: '{word}' has no effect: it belongs to no option"));
     }

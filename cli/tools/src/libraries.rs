@@ -1,4 +1,4 @@
-//! Asks the daemon as Corosync's libraries do, for what only the thread that serves them knows.
+//! Queries the daemon through the Corosync library protocol, for data that only the thread serving it has.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -10,12 +10,12 @@ use membership_api::{CS, Hello, Library, PROTOCOL, Request, Response, SOCKET};
 use crate::error::ToolError;
 use crate::exit;
 
-/// Time for an answer.
+/// Response timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// The connections of a program.
+/// A library client's connections.
 pub(crate) struct Connection {
-    /// The daemon serves the other one only as long as this one is open.
+    /// The daemon serves the request connection only while this one is open.
     _events: UnixStream,
     requests: UnixStream,
 }
@@ -67,7 +67,7 @@ fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, ToolError> {
 /// `None` if the reply is not a valid response.
 fn exchange(mut stream: &UnixStream, words: &[u8]) -> io::Result<Option<Response>> {
     stream.set_read_timeout(Some(ANSWER_MAX))?;
-    // A refusal is there to be read even if the daemon has hung up already.
+    // A rejection can still be read after the daemon has closed the connection.
     let written = stream.write_all(words);
     let mut head = [0; HEAD];
     stream.read_exact(&mut head).map_err(|error| written.err().unwrap_or(error))?;

@@ -1,4 +1,4 @@
-//! The running cluster.
+//! Access to the running cluster.
 
 use std::time::Duration;
 
@@ -59,8 +59,8 @@ impl Cib for LiveCib {
 }
 
 impl LiveCib {
-    /// The settings in this change that have no effect. Some tools replace the whole configuration
-    /// to change one setting: what the CIB had before is left out then.
+    /// Warnings about ineffective settings in this change. Some tools replace the whole configuration to
+    /// change one setting, so pre-existing ones are omitted.
     fn warnings(&mut self, op: &Operation) -> Vec<String> {
         let mut found = without_effect(op);
         if matches!(op, Operation::Replace { .. })
@@ -73,7 +73,7 @@ impl LiveCib {
     }
 }
 
-/// Leaves out warnings that the CIB before the change already had.
+/// Removes warnings that already applied before the change.
 fn leave_out_known(warnings: &mut Vec<String>, before: &Doc) {
     let known = cib_model::without_effect(before.root(), None);
     *warnings = crate::messages::added(&known, std::mem::take(warnings));
@@ -109,7 +109,7 @@ pub(crate) fn connect() -> Result<Box<dyn Cib>, StoreError> {
 /// Sends a request to the cluster.
 ///
 /// # Errors
-/// An exit status and a reason, if it cannot be asked or says no.
+/// If the cluster is unreachable or rejects the request.
 pub(crate) fn ask(request: &Request) -> Result<Response, ToolError> {
     client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
 }
@@ -117,15 +117,15 @@ pub(crate) fn ask(request: &Request) -> Result<Response, ToolError> {
 /// See [`Client::await_idle`].
 ///
 /// # Errors
-/// An exit status and a reason, if the cluster cannot be asked.
+/// If the cluster is unreachable.
 pub(crate) fn await_idle(timeout: Duration) -> Result<Idle, ToolError> {
     client::connect().and_then(|mut client| client.await_idle(timeout)).map_err(refusal)
 }
 
-/// Sends a request to the daemon `name` if that runs alone on this host, or else to the cluster.
+/// Sends a request to the daemon `name` if it runs stand-alone on this host, or else to the cluster.
 ///
 /// # Errors
-/// An exit status and a reason, if it cannot be asked or says no.
+/// If the recipient is unreachable or rejects the request.
 pub(crate) fn ask_part(name: &str, request: &Request) -> Result<Response, ToolError> {
     match ask_alone(name, request) {
         Some(response) => response,
@@ -133,17 +133,17 @@ pub(crate) fn ask_part(name: &str, request: &Request) -> Result<Response, ToolEr
     }
 }
 
-/// Sends a request to the daemon `name` if that runs alone on this host.
+/// Sends a request to the daemon `name` if it runs stand-alone on this host.
 pub(crate) fn ask_alone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
     let mut client = Client::connect_to_alone(name)?;
     Some(client.ask(request).map_err(refusal))
 }
 
-/// Sends a request to the local daemon with the permissions of this process, whatever `CIB_user`
-/// says: for tools of Corosync, which does not know that variable.
+/// Sends a request to the local daemon with this process's permissions, ignoring `CIB_user` as Corosync's
+/// tools do.
 ///
 /// # Errors
-/// An exit status and a reason, if it cannot be asked or says no.
+/// If the daemon is unreachable or rejects the request.
 pub(crate) fn ask_for_oneself(request: &Request) -> Result<Response, ToolError> {
     Client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
 }
@@ -152,10 +152,10 @@ fn refusal(error: Error) -> ToolError {
     ToolError::new(error.exit_code(), error.to_string())
 }
 
-/// Ends this program when the time of `--timeout` is over.
+/// Exits this program when `--timeout` expires.
 ///
 /// # Errors
-/// If that is not a time.
+/// If the timeout is not a valid duration.
 pub(crate) fn limit_time(given: &Given) -> Result<(), ToolError> {
     let Some(text) = given.get("timeout") else { return Ok(()) };
     let ms = u64::from(cib_model::parse_interval_ms(Some(text)));

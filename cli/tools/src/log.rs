@@ -7,15 +7,12 @@
 /// The levels of messages, most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Something cannot be done.
     Error,
-    /// Something is odd.
     Warning,
-    /// Something noteworthy was done.
     Info,
     /// An intermediate step.
     Debug,
-    /// What decisions are based on.
+    /// Inputs to decisions.
     Trace,
 }
 
@@ -56,7 +53,7 @@ pub fn write(function: &str, file: &str, level: Level, verbose: usize, text: &st
     }
 }
 
-/// An error.
+/// Logs an error.
 pub fn error(function: &str, file: &str, text: &str) {
     write(function, file, Level::Error, 0, text);
 }

@@ -5,7 +5,7 @@ use cib_xml::{Doc, Style, quoted};
 
 use crate::cib::{Cib, deleting, merging};
 
-/// The place of a named value.
+/// The location of a named value.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
     /// `crm_config`, `nodes`, `status`, `rsc_defaults`, `op_defaults` or `tickets`.
@@ -25,18 +25,16 @@ pub struct Place {
 pub struct Pair {
     /// Id of the nvpair.
     pub id: String,
-    /// Name.
     pub name: String,
-    /// Value.
     pub value: String,
 }
 
-/// Why a named value could not be read or changed.
+/// An error reading or changing a named value.
 #[derive(Clone, Debug)]
 pub enum Failure {
-    /// There are several of this name.
+    /// Several values have this name.
     Several(Vec<Pair>),
-    /// The CIB refused the operation.
+    /// The CIB rejected the operation.
     Cib(StoreError),
 }
 
@@ -125,11 +123,10 @@ fn one(mut pairs: Vec<Pair>) -> Result<Pair, Failure> {
     }
 }
 
-/// The operation that sets a value: it changes an existing one, or creates it with all elements
-/// around it.
+/// The operation that sets a value: updates an existing one, or creates it with its enclosing elements.
 ///
 /// # Errors
-/// If there are several, or the CIB cannot be read.
+/// If several values match, or the CIB cannot be read.
 pub(crate) fn setting(
     cib: &mut dyn Cib,
     place: &Place,
@@ -175,7 +172,7 @@ fn fill(doc: &mut Doc, pair: cib_xml::NodeId, id: &str, name: Option<&str>, valu
     doc.set_attr(pair, "value", value);
 }
 
-/// The innermost element of a document that has one in each.
+/// The innermost element of a document in which each element has one child.
 fn deepest(doc: &Doc) -> cib_xml::NodeId {
     let mut at = doc.root();
     while let Some(child) = at.children().next() {
@@ -194,7 +191,7 @@ fn block_name(place: &Place) -> String {
     }
 }
 
-/// The elements around a new nvpair.
+/// The enclosing elements of a new nvpair.
 fn scaffold(place: &Place, set: &str) -> Doc {
     let node = place.node.as_deref().unwrap_or_default();
     let kind = place.set_type.as_deref().unwrap_or("instance_attributes");
@@ -267,7 +264,7 @@ pub fn sanitize(id: &str) -> String {
 /// The operation that deletes a value, and the id of its nvpair unless that was given.
 ///
 /// # Errors
-/// If there is none or several.
+/// Unless exactly one value matches.
 pub(crate) fn deletion(
     cib: &mut dyn Cib,
     place: &Place,
@@ -315,8 +312,8 @@ pub fn node_id(cib: &mut dyn Cib, uname: &str) -> Result<(String, bool), StoreEr
     Err(ErrorKind::NoSuchItem.into())
 }
 
-/// The node whose attributes an agent means unless it names one: the node that it is called for, or the host
-/// of its container if the resource has `container-attribute-target=host`. `None` outside of agents.
+/// The default node for an agent's attributes: the node that it runs for, or its container's host if the
+/// resource has `container-attribute-target=host`. `None` outside of agents.
 pub(crate) fn node_of_agent() -> Option<String> {
     let meta = |name: &str| crate::cib::env(&format!("OCF_RESKEY_CRM_meta_{name}"));
     let target = meta("container_attribute_target");
@@ -324,7 +321,7 @@ pub(crate) fn node_of_agent() -> Option<String> {
     meta("physical_host").filter(|_| uses_host).or_else(|| meta("on_node"))
 }
 
-/// The name of the local node: what the cluster has told an agent, or the host name.
+/// The local node name: from an agent's environment, or else the host name.
 pub fn local_node() -> String {
     for name in ["OCF_RESKEY_CRM_meta_on_node", "OCF_RESKEY_CRM_meta_physical_host"] {
         if let Some(node) = crate::cib::env(name) {

@@ -16,7 +16,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The title of a list, its name for programs, and what is in it.
+    /// A list's title, machine-readable name and options.
     fn table(self) -> (&'static str, &'static str, &'static [OptionDef]) {
         match self {
             Kind::Cluster => ("Cluster options", "cluster-options", OPTIONS),
@@ -50,8 +50,8 @@ pub fn list(kind: Kind, all: bool, out: &mut Out) {
         let content = Element::new("content").attr("type", option.kind());
         let choices = option.choices().iter().map(|c| Element::new("option").attr("value", c));
         let content = choices.fold(content.maybe("default", option.default), Element::child);
-        // pcs and crmsh refuse names that are not listed. The former ones are not marked as deprecated:
-        // they are the only ones that Pacemaker before 3.0.2 knows.
+        // pcs and crmsh reject unlisted names. Legacy names are not marked as deprecated, because they are
+        // the only ones that Pacemaker before 3.0.2 knows.
         for name in std::iter::once(option.name).chain(option.former) {
             parameters.push(
                 Element::new("parameter")

@@ -18,15 +18,13 @@ use crate::print::for_stdout;
 /// The version of the XML schema that the results follow.
 pub const API_VERSION: &str = "2.38";
 
-/// The Pacemaker release that programs may assume.
+/// The Pacemaker version reported to other programs.
 pub(crate) const RELEASE: &str = "3.0.2";
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Text.
     Text,
-    /// XML.
     Xml,
     /// HTML, for tools that support it.
     Html,
@@ -99,7 +97,6 @@ impl Element {
         self
     }
 
-    /// Whether the element is empty.
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
@@ -159,9 +156,7 @@ impl Element {
 
 /// The output of a tool.
 pub struct Out {
-    /// Name of the tool.
     pub tool: String,
-    /// How results are written.
     pub format: Format,
     /// Whether to print as little as possible.
     pub quiet: bool,
@@ -174,22 +169,22 @@ pub struct Out {
     holds_errors: bool,
     /// Open lists; the title of a list is printed with its first entry.
     lists: usize,
-    /// Whether an empty line is due.
+    /// Whether an empty line is pending.
     spaced: bool,
     /// The output file, if it is not standard output.
     path: Option<String>,
     buffer: String,
-    /// How a page is written.
+    /// HTML page options.
     pub(crate) page: Page,
     /// Whether XML has the outermost element of `crm_mon --as-xml`, which has no exit status.
     pub(crate) as_crm_mon: bool,
 }
 
 impl Out {
-    /// For the command line of `tool`.
+    /// Creates the output for the command line of `tool`.
     ///
     /// # Errors
-    /// If the format is unknown or the file cannot be made.
+    /// If the format is unknown or the file cannot be created.
     pub fn new(tool: &str, args: &[String], given: &Given) -> Result<Out, String> {
         let format = match given.get("output-as") {
             None | Some("text" | "console") => Format::Text,
@@ -250,12 +245,12 @@ impl Out {
         matches!(self.format, Format::Text | Format::Html)
     }
 
-    /// Prints data, which is only escaped for a terminal; nothing in XML mode.
+    /// Prints data, escaped only on a terminal; does nothing in XML mode.
     pub fn print(&mut self, text: &str) {
         self.print_with_controls(&self.data(text));
     }
 
-    /// Prints a line with nothing but a value, for scripts.
+    /// Prints a bare value on one line, for scripts.
     pub(crate) fn value(&mut self, value: &str) {
         self.print(value);
         self.print("\n");
@@ -335,7 +330,7 @@ impl Out {
         }
     }
 
-    /// Reports an error as it is.
+    /// Reports an error verbatim.
     pub fn error(&mut self, text: &str) {
         if self.format == Format::Xml || self.holds_errors {
             self.errors.push(text.into());
@@ -345,13 +340,13 @@ impl Out {
         }
     }
 
-    /// Reports why the tool fails, with its name in front.
+    /// Reports an error, prefixed with the tool name.
     pub fn fail(&mut self, text: &str) {
         let text = format!("{}: {text}", self.tool);
         self.error(&text);
     }
 
-    /// The exit status for what a tool has done. If it has failed, this says why.
+    /// Converts a tool's result to an exit status, reporting any error.
     pub(crate) fn status(&mut self, done: Result<i32, ToolError>) -> i32 {
         done.unwrap_or_else(|ToolError { exit, text }| {
             if !text.is_empty() {
@@ -361,12 +356,12 @@ impl Out {
         })
     }
 
-    /// Has errors kept for [`Out::held_errors`].
+    /// Buffers errors for [`Out::held_errors`].
     pub(crate) fn hold_errors(&mut self) {
         self.holds_errors = true;
     }
 
-    /// The kept errors, on one line.
+    /// The buffered errors, on one line.
     pub(crate) fn held_errors(&mut self) -> String {
         std::mem::take(&mut self.errors).join("; ")
     }
@@ -425,7 +420,7 @@ impl Out {
         }
     }
 
-    /// The XML result around what was collected.
+    /// Wraps the collected elements in the XML result.
     fn result(&mut self, code: i32) -> Element {
         let parts = self.stack.drain(..).flat_map(|top| top.parts).collect();
         if self.as_crm_mon {

@@ -1,7 +1,7 @@
 //! Keeps a resource stopped during a restart.
 //!
-//! A pause has elements of its own, so what users have set stays as it is. It also has an end, so the
-//! resource starts again even if the program that restarts it is killed.
+//! A pause uses its own elements, so user settings are untouched. It also expires, so the resource starts
+//! again even if the restarting program is killed.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::nvattrs::sanitize;
 pub struct Pause {
     /// Stops the resource.
     pub begin: Operation,
-    /// Lets it start again.
+    /// Lets the resource start again.
     pub end: Operation,
 }
 
-/// The time after `timeout`, as rules write it.
+/// The time `timeout` from now, in rule format.
 pub fn end_after(timeout: Duration) -> String {
     let seconds = i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX);
     Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
@@ -41,7 +41,7 @@ impl Pause {
     pub fn of(resource: Node<'_>, end: &str) -> Pause {
         let mut doc = Doc::new(resource.name());
         let mut tests = Vec::new();
-        // A member's own target-role takes precedence over that of its group or clone.
+        // A member's own target-role takes precedence over its group's or clone's.
         let mut left = vec![(resource, doc.root_id())];
         while let Some((resource, at)) = left.pop() {
             let id = resource.attr("id").unwrap_or_default();

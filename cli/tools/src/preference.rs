@@ -1,19 +1,17 @@
-//! The constraints by which resources are moved: `crm_resource` and others find them by their ids.
+//! The constraints used to move resources. `crm_resource` and other tools find them by id.
 
 use cib_xml::{Doc, NodeId, Style};
 
 /// A preference of a resource for a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Preference<'a> {
-    /// Whether the resource must not be there, or should.
+    /// Whether to ban the node rather than prefer it.
     pub ban: bool,
-    /// The resource.
     pub rsc: &'a str,
-    /// The node.
     pub node: &'a str,
-    /// The role that it is about.
+    /// The affected role.
     pub role: Option<&'a str>,
-    /// When it ends.
+    /// Expiry time.
     pub end: Option<&'a str>,
 }
 
@@ -59,7 +57,7 @@ impl Preference<'_> {
     }
 }
 
-/// What the schema of a configuration calls the role of such a constraint. The first one has none.
+/// The role name for such a constraint in the CIB's schema. Schemas before 1.2 have none for `Started`.
 pub fn role(cib: &Doc, promoted: bool) -> Option<&'static str> {
     let schema = cib.root().attr("validate-with").unwrap_or_default();
     let is_before = |version: &str| cib_schema::compare_names(schema, version).is_lt();

@@ -20,12 +20,12 @@ pub fn print(text: Arguments<'_>) {
     print_with_controls(&escaped(&text.to_string()));
 }
 
-/// Writes XML or a single value, which a program has to get unchanged.
+/// Writes XML or a single value, which programs must receive unchanged.
 pub fn print_data(text: &str) {
     print_with_controls(&for_stdout(text));
 }
 
-/// Data as it is written to standard output: escaped only for a terminal.
+/// Prepares data for standard output: escaped only on a terminal.
 pub(crate) fn for_stdout(text: &str) -> Cow<'_, str> {
     if std::io::stdout().is_terminal() { escaped(text) } else { Cow::Borrowed(text) }
 }
@@ -44,8 +44,8 @@ pub fn print_with_controls(text: &str) {
     }
 }
 
-/// Writes to standard error, in one piece: other programs may write there at the same time. A failure cannot
-/// be reported to anybody.
+/// Writes to standard error in a single write, because other programs may write there concurrently. Errors
+/// are ignored, as they cannot be reported.
 pub fn complain(text: Arguments<'_>) {
     let _ = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
 }

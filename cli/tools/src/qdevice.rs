@@ -1,5 +1,5 @@
-//! `corosync-qdevice-tool` and `corosync-qnetd-tool`: ask a node's quorum device or a witness for its
-//! state, over their local sockets. Both answer with the text to print.
+//! `corosync-qdevice-tool` and `corosync-qnetd-tool`: query the state of a node's quorum device or of a
+//! witness over its local socket. Both respond with the text to print.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -9,7 +9,7 @@ use crate::args::{Given, Opt, Value, flag, opt, value};
 use crate::exit;
 use crate::output::Out;
 
-/// Time for an answer.
+/// Response timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) const NODE_OPTIONS: &[Opt] = &[

@@ -1,4 +1,4 @@
-//! Upgrades a configuration to the latest schema, and reports on that.
+//! Upgrades a configuration to the latest schema, with diagnostics.
 
 use cib_schema::{Dropped, Problem, Schema, Step, UpgradeError};
 use cib_xml::Doc;
@@ -7,7 +7,7 @@ use crate::exit;
 use crate::log::{self, Level};
 use crate::output::Out;
 
-/// The name of the part of Pacemaker that reports upgrades.
+/// The Pacemaker function name under which upgrades are logged.
 const PART: &str = "pcmk__update_schema";
 
 /// Configurations that cannot be upgraded to this schema are not usable.
@@ -85,7 +85,7 @@ pub(crate) fn tell(step: &Step<'_>, verbose: usize) {
     log::write(PART, "schemas", level, verbose, &text);
 }
 
-/// What an upgrade discards is always reported, the rest on request.
+/// Discarded configuration is always reported, other details only on request.
 fn tell_dropped(dropped: &Dropped, verbose: usize) {
     match dropped {
         Dropped::Option { block, block_id, operation, resource, name } if verbose > 0 => {
@@ -111,7 +111,7 @@ pub(crate) fn tell_all(doc: &Doc, verbose: usize) {
     let _ = cib_schema::upgrade_told(&mut copy, None, &mut |step| tell(&step, verbose));
 }
 
-/// A problem in the wording of the validator that Pacemaker uses.
+/// Formats a problem like the validator that Pacemaker uses.
 fn validator_lines(problem: &Problem) -> Vec<String> {
     let element = &problem.element;
     let line = problem.position.map_or(0, |p| p.line);

@@ -19,10 +19,10 @@ pub(crate) fn exists(place: &Place) -> bool {
     place.files(Path::new(FOLDER)).0.exists()
 }
 
-/// The secret as it is stored on this machine.
+/// Reads a locally stored secret.
 ///
 /// # Errors
-/// If there is none, or it was changed.
+/// If the secret is missing or has been modified.
 pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
     check_format()?;
     let (value, sign) = place.files(Path::new(FOLDER));

@@ -21,9 +21,8 @@ use crate::dates::Date;
 pub(crate) use fencing::Fencing;
 pub(crate) use ops::status_text;
 
-/// A cluster at one moment.
+/// A snapshot of the cluster.
 pub(crate) struct Cluster {
-    /// The CIB.
     pub doc: Arc<Doc>,
     /// The CIB in typed form.
     pub model: Arc<Model>,
@@ -31,20 +30,20 @@ pub(crate) struct Cluster {
     pub view: Overview,
 }
 
-/// How to show resources and nodes.
+/// Display options for resources and nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Show {
-    /// Include what is inactive.
+    /// Include inactive resources.
     pub inactive: bool,
     /// Group resources by node.
     pub by_node: bool,
-    /// Show only the numbers of resources.
+    /// Show only resource counts.
     pub brief: bool,
     /// Show every instance, implicit resources, ids and feature sets.
     pub detail: bool,
     /// Show implicit resources.
     pub implicit: bool,
-    /// Show notes.
+    /// Show descriptions.
     pub description: bool,
     /// Show how long operations took.
     pub timing: bool,
@@ -159,7 +158,7 @@ impl Cluster {
         Cluster { doc, model, view }
     }
 
-    /// Whether a running cluster has operations under way or anything left to do.
+    /// Whether a running cluster has in-flight or pending actions.
     pub(crate) fn is_busy(&self) -> bool {
         let resources = self.view.history.iter().flat_map(|history| &history.resources);
         let mut operations = resources.flat_map(|resource| self.view.ops(resource));
@@ -179,7 +178,7 @@ impl Cluster {
         &self.view.nodes[ix]
     }
 
-    /// The resource at the top of what this is part of; a bundle counts only on request.
+    /// The top-level ancestor of a resource; bundles count only if `bundle` is set.
     pub(crate) fn top(&self, ix: usize, bundle: bool) -> usize {
         let mut at = ix;
         while let Some(parent) = self.rsc(at).parent {
@@ -191,7 +190,7 @@ impl Cluster {
         at
     }
 
-    /// The resource of this name: exact, as nodes name it, or without the number of the instance.
+    /// Finds a resource by exact id, history id, or id without the instance number.
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
         let all = &self.view.resources;
         let exact = all.iter().position(|r| r.id.as_ref() == name);
@@ -263,17 +262,17 @@ impl Cluster {
         }
     }
 
-    /// Whether it is active on any of these nodes.
+    /// Whether the resource is active on any of these nodes.
     pub(crate) fn runs_on(&self, ix: usize, only: &Filter) -> bool {
         self.rsc(ix).nodes.iter().any(|n| only.has_node(&self.node(*n).name))
     }
 
-    /// Whether it is active, but only on other nodes.
+    /// Whether the resource is active, but only on other nodes.
     pub(crate) fn elsewhere(&self, ix: usize, only: &Filter) -> bool {
         self.rsc(ix).partly_active && !self.runs_on(ix, only)
     }
 
-    /// Whether all of its parts are shown because it was selected itself.
+    /// Whether the resource itself was selected, so that all its members are shown.
     pub(crate) fn whole(&self, ix: usize, only: &Filter) -> bool {
         let rsc = self.rsc(ix);
         only.has(&rsc.shown_id) || (rsc.id.contains(':') && only.has(&rsc.id))
@@ -304,7 +303,7 @@ impl Cluster {
         }
     }
 
-    /// Its state, in a word.
+    /// The resource's state, as one word.
     pub(crate) fn state(&self, ix: usize, pending: bool) -> &'static str {
         match self.rsc(ix).pending.as_deref().filter(|_| pending) {
             Some("start") => "Starting",
@@ -316,7 +315,7 @@ impl Cluster {
         }
     }
 
-    /// Class, provider and name of its agent.
+    /// Class, provider and name of the resource's agent.
     pub(crate) fn agent(&self, ix: usize, provider_by_class: bool) -> String {
         let def = &self.rsc(ix).def;
         let class = def.class.as_deref().unwrap_or("unknown");
@@ -349,12 +348,12 @@ impl Cluster {
         self.doc.root().attr(name)
     }
 
-    /// The fencing timeout and the like: raw values of options.
+    /// The raw value of a cluster option, such as the fencing timeout.
     pub(crate) fn option(&self, name: &str) -> Option<&str> {
         self.model.options.get(name)
     }
 
-    /// Attributes worth showing, by name.
+    /// Attributes to display, by name.
     pub(crate) fn attributes<'a>(
         &'a self,
         node: &'a NodeView,
@@ -375,7 +374,7 @@ impl Cluster {
         out
     }
 
-    /// Tickets with their attributes: those that have a state, and those of constraints.
+    /// Tickets that have a state or appear in constraints, with their attributes.
     pub(crate) fn tickets(&self) -> Vec<(String, Vec<(String, String)>)> {
         let mut out: Vec<(String, Vec<(String, String)>)> = Vec::new();
         for ticket in &self.model.tickets {

@@ -134,7 +134,7 @@ fn registration(given: &Given, command: &str, name: String) -> Result<Command, T
     })
 }
 
-/// Changes the devices or levels of a fencer that runs alone.
+/// Changes the devices or levels of a stand-alone fencer.
 fn change(command: Command) -> Result<(), ToolError> {
     let text = "devices and levels are those of the CIB: configure them there, as with 'pcs \
                 stonith', 'crm configure' or 'systole stonith'";
@@ -194,7 +194,7 @@ fn delay_ms(given: &Given) -> Result<Option<u64>, ToolError> {
     }
 }
 
-/// Whether it ended within the last few seconds.
+/// Whether such a fence completed within the last `within_s` seconds.
 fn was_fenced(target: &str, action: &str, within_s: u64) -> Result<bool, ToolError> {
     let all = records(Some(target))?;
     let since = u64::try_from(Date::now().epoch()).unwrap_or(0);

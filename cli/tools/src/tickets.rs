@@ -29,8 +29,8 @@ pub fn all(doc: &Doc) -> Tickets {
     out
 }
 
-/// Changing attributes of a ticket in one step; `None` deletes one. Returns `None` if there is nothing to
-/// do.
+/// The operation that changes a ticket's attributes atomically; a `None` value deletes one. Returns `None` if
+/// there is nothing to do.
 pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Option<Operation> {
     let states = doc.root().child("status").and_then(|s| s.child("tickets"));
     let old = states
@@ -62,7 +62,7 @@ pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Opti
     }
 }
 
-/// Forgetting a ticket.
+/// The operation that deletes a ticket.
 pub fn forget(ticket: &str) -> Operation {
     let mut gone = Doc::new("ticket_state");
     let root = gone.root_id();

@@ -1,6 +1,5 @@
-//! No option of a tool may be accepted and ignored in silence. So each is read by its tool, or its
-//! table says why it changes nothing, which is where the warnings come from. This compares the
-//! tables with the sources.
+//! No tool option may be silently ignored: either the tool reads it, or its table entry gives the reason,
+//! which is printed as a warning. This test checks the tables against the sources.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,7 +11,7 @@ use std::path::Path;
 #[derive(Default)]
 struct Source {
     code: String,
-    /// The entries of its tables.
+    /// Entries of the file's option tables.
     options: Vec<String>,
 }
 
@@ -65,13 +64,13 @@ fn every_option_is_read_by_its_tool_or_says_why_it_changes_nothing() {
         let own = |name: &String| name == module || name.starts_with(&below);
         let own: Vec<&Source> = sources.iter().filter(|(n, _)| own(n)).map(|(_, s)| s).collect();
         for option in &source.options {
-            // Another spelling is read under the name of its option.
+            // An alias is read under its canonical name.
             let canonical = option.rsplit(".alias(").next().unwrap();
             let name = canonical.split('"').nth(1).unwrap();
             count += 1;
             let marked = option.contains(".implied(") || option.contains(".idle(");
             let word = format!("\"{name}\"");
-            // Modules that several tools use have other words too.
+            // Shared modules also contain unrelated strings.
             let asked = format!("({word})");
             let is_read = own.iter().any(|s| s.code.contains(&word))
                 || shared.iter().any(|code| code.contains(&asked));

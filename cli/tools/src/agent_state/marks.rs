@@ -1,8 +1,7 @@
 //! Marks for the names that resource agents have written.
 //!
-//! They are in a block of cluster properties, so they are on every node and in every backup. A mark has a
-//! digest instead of the name, because agents search the text of the CIB for their names. Its value is the
-//! resource.
+//! Marks are stored in a cluster property block, so they are on every node and in every backup. A mark uses a
+//! digest instead of the name, because agents grep the CIB for their names. Its value is the resource id.
 
 use cib_model::section;
 use cib_store::{Applied, Context, Operation, StoreError, Who};
@@ -12,7 +11,7 @@ use super::{Item, Kind, attach_in_place, items, owned, primitives, without_insta
 use crate::cib::{Cib, env, merging};
 
 const BLOCK: &str = "systole-agent-state";
-/// The most marks in a cluster; an agent may invent names without end.
+/// Maximum number of marks per cluster; an agent could generate unlimited names.
 const MARKS_MAX: usize = 1024;
 
 /// Whether this element of `crm_config` holds the marks.
@@ -56,7 +55,7 @@ pub fn carry_over(cib: &mut Doc, live: &Doc) {
     }
 }
 
-/// The same connection, which also marks what it writes if an agent has called this tool.
+/// Wraps a connection so that it marks its writes if an agent has called this tool.
 pub(crate) fn if_called_by_agent(cib: Box<dyn Cib>) -> Box<dyn Cib> {
     match env("OCF_RESOURCE_INSTANCE") {
         Some(name) => Box::new(Marking { cib, resource: without_instance(&name).to_owned() }),
@@ -70,7 +69,8 @@ struct Marking {
 }
 
 impl Marking {
-    /// Marks what `op` has written, with a change of its own, so that the agent's has its usual result.
+    /// Marks what `op` wrote. Uses a separate change, so that the agent's own change returns its usual
+    /// result.
     fn mark(&mut self, before: Option<Doc>, op: &Operation, force: bool) {
         let marked = match before.map(|before| marking(&before, op, &self.resource)) {
             Some(Ok(Some(marks))) => self.cib.apply(&marks, force).map_err(|e| e.to_string()).err(),
@@ -147,7 +147,7 @@ fn marking(before: &Doc, op: &Operation, resource: &str) -> Result<Option<Operat
     Ok(Some(Operation::Transaction(removals.chain([addition]).collect())))
 }
 
-/// What `op` has added, changed or removed, and the pair that it sets even if that had the value already.
+/// The items that `op` added, changed or removed, plus the pair that it sets even if unchanged.
 fn written<'a>(before: &'a Doc, after: &'a Doc, op: &Operation) -> impl Iterator<Item = Item<'a>> {
     let (old, new) = (items(before), items(after));
     let only_in = |these: &[Item<'a>], others: &[Item<'a>]| -> Vec<Item<'a>> {
@@ -186,7 +186,7 @@ mod tests {
         cib_store::apply(cib, op, &Context::of(&who)).unwrap();
     }
 
-    /// Makes a change as the agent of a resource does; returns whether that needed a mark.
+    /// Makes a change on behalf of a resource's agent; returns whether it needed a mark.
     fn write(cib: &mut Doc, resource: &str, op: &Operation) -> bool {
         let marks = marking(cib, op, resource).unwrap();
         apply(cib, op);

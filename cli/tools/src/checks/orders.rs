@@ -1,4 +1,4 @@
-//! Orders that cannot be satisfied, because each waits for the other.
+//! Detects cycles among order constraints.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,13 @@ use super::KINDS;
 enum Step<'a> {
     /// A primitive, and the action on it.
     Action(&'a str, &'a str),
-    /// The point between two sets of actions. It saves an edge for each pair of them.
+    /// A barrier between two sets of actions, which avoids one edge per pair.
     Barrier(usize),
 }
 
 type Edges<'a> = BTreeMap<Step<'a>, BTreeSet<Step<'a>>>;
 
-/// Has action `a` on all of `first` precede action `b` on all of `then`.
+/// Orders action `a` on all of `first` before action `b` on all of `then`.
 fn add<'a>(edges: &mut Edges<'a>, first: &[&'a str], a: &'a str, then: &[&'a str], b: &'a str) {
     let mut next: Vec<Step<'a>> = then.iter().map(|id| Step::Action(id, b)).collect();
     if first.len() > 1 && then.len() > 1 {
@@ -26,7 +26,7 @@ fn add<'a>(edges: &mut Edges<'a>, first: &[&'a str], a: &'a str, then: &[&'a str
     first.iter().for_each(|id| edges.entry(Step::Action(id, a)).or_default().extend(&next));
 }
 
-/// The loops among mandatory orders, each a sentence.
+/// Cycles among mandatory orders, one sentence each.
 pub(super) fn loops(doc: &Doc) -> Vec<String> {
     let Some(configuration) = doc.root().child("configuration") else { return Vec::new() };
     let edges = &mut Edges::new();
@@ -80,17 +80,17 @@ fn is_mandatory(order: Node<'_>) -> bool {
     kind && order.attr("score").is_none_or(|score| score.parse::<i64>() != Ok(0))
 }
 
-/// The primitives in a resource, which may be one.
+/// The primitives in a resource, or the resource itself if it is one.
 fn primitives(resource: Node<'_>) -> Vec<&str> {
     let all = resource.descendants().filter(|n| n.name() == "primitive");
     all.filter_map(|n| n.attr("id")).collect()
 }
 
-/// The first loop found.
+/// The first cycle found.
 fn cycle(edges: &Edges<'_>) -> Option<String> {
-    // For each step that was reached, its place in the path while it is there.
+    // Maps each visited step to its index in the path, while it is on the path.
     let mut seen: BTreeMap<Step<'_>, Option<usize>> = BTreeMap::new();
-    // Each entry is a step, with the following steps that have not been checked yet.
+    // Each entry is a step with its unvisited successors.
     let mut path: Vec<(Step<'_>, Vec<Step<'_>>)> = Vec::new();
     let mut roots = edges.keys().copied();
     loop {

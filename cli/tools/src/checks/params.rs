@@ -67,12 +67,12 @@ fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
     [primitive].into_iter().chain(template).collect()
 }
 
-/// What agents have answered, by their names. Each answer costs a process, so no question is repeated.
+/// Cache of agent responses by agent name, since each query spawns a process.
 #[derive(Default)]
 pub(super) struct Answers {
     /// The metadata; for an agent that is not installed, the remedy.
     descriptions: BTreeMap<String, Result<Option<Doc>, String>>,
-    /// What is wrong with these parameters.
+    /// Validation result per agent and parameter set.
     verdicts: BTreeMap<(String, Parameters), Option<String>>,
 }
 
@@ -148,7 +148,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
     for parameter in known.iter().filter(|p| p.required) {
         let name = parameter.name;
         let given = is_given(name) || parameter.obsoletes.is_some_and(is_given);
-        // Another name of the parameter may be the one marked as deprecated.
+        // The deprecation may be marked on another name of the parameter.
         let renamed = known.iter().any(|p| p.obsoletes == Some(name));
         let supplied = is_fencing && GIVEN.contains(&name);
         if !(given || renamed || supplied) {

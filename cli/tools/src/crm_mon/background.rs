@@ -8,17 +8,16 @@ use crate::args::Given;
 use crate::error::ToolError;
 use crate::exit;
 
-/// The default file for its process id.
+/// The default pid file.
 const PID_FILE: &str = "/tmp/ClusterMon.pid";
 
-/// Options whose values are paths; these are made absolute, because the process changes its folder.
+/// Options whose values are paths; made absolute because the process changes its working directory.
 const FILES: [&str; 5] = ["output-to", "as-html", "pid-file", "external-agent", "xml-file"];
 
-/// Starts this program again in the background, with the same options, and writes its process id to
-/// the requested file.
+/// Re-executes this program in the background with the same options, and writes the pid file.
 ///
 /// # Errors
-/// If it runs already, or cannot be started, or the file cannot be written.
+/// If it is already running or cannot be started, or the pid file cannot be written.
 pub(super) fn start(given: &Given) -> Result<(), ToolError> {
     if !["output-to", "as-html", "external-agent"].iter().any(|option| given.has(option)) {
         let text = "--daemonize needs --output-to or --external-agent";
@@ -46,9 +45,9 @@ pub(super) fn start(given: &Given) -> Result<(), ToolError> {
         ToolError::new(exit::ERROR, format!("cannot continue in the background: {e}"))
     };
     let mut child = command.spawn().map_err(failed)?;
-    // When the file appears, the process is running.
+    // Write the pid file only once the process is running.
     std::fs::write(&pid_file, format!("{}\n", child.id())).map_err(|e| {
-        // Without the file it cannot be found, so it is killed; it may have ended already.
+        // Without a pid file the process cannot be found, so kill it; it may have already exited.
         let _ = child.kill();
         ToolError::new(exit::CANTCREAT, format!("{pid_file}: {e}"))
     })
@@ -61,7 +60,7 @@ fn absolute(path: &str) -> String {
     }
 }
 
-/// The process that the file names, if it is a running `crm_mon`.
+/// The pid in the file, if it is a running `crm_mon`.
 fn running(pid_file: &str) -> Option<u32> {
     let pid: u32 = std::fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
     let line = std::fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline")).ok()?;

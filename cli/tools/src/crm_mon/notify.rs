@@ -1,6 +1,6 @@
 //! The program that `crm_mon` runs for events (`--external-agent`).
 //!
-//! Its environment variables: Pacemaker Administration, "Configuring Notifications via
+//! For its environment variables, see Pacemaker Administration, "Configuring Notifications via
 //! External-Agent".
 
 use std::process::{Command, Stdio};
@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct Notify {
     pub(super) agent: String,
     pub(super) recipient: String,
-    /// Whether it is also run for fencing.
+    /// Whether to run the program for fencing events too.
     pub(super) fencing: bool,
 }
 
@@ -24,7 +24,7 @@ impl Notify {
     pub(super) fn listen(self) {
         std::thread::spawn(move || {
             loop {
-                // No events arrive without a connection, so a lost one is restored.
+                // Reconnect after a disconnect to keep receiving events.
                 let _ = self.until_disconnected();
                 std::thread::sleep(PAUSE);
             }
@@ -48,19 +48,19 @@ impl Notify {
         command.env("CRM_notify_recipient", &self.recipient);
         command.envs(told.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        // One run at a time, so that the program does not have to handle concurrency. If it cannot
-        // be started, there is nobody to report that to.
+        // Run sequentially, so that the program need not handle concurrency. A spawn failure cannot be
+        // reported anywhere.
         let _ = command.status();
     }
 }
 
-/// The environment of the program for an event; `None` if the event is not meant for it.
+/// The program's environment for an event; `None` if the event is filtered out.
 fn told(event: &Event, fencing: bool) -> Option<Vec<(&'static str, String)>> {
     let text = |s: &str| s.to_string();
     match &event.kind {
         EventKind::Operation { node, resource, action, code, reason, .. } => {
             let wanted = match (action.as_str(), code) {
-                // A probe that finds nothing is not worth a notification.
+                // Skip probes that find the resource stopped.
                 ("monitor", 7) => return None,
                 ("monitor", 8) => 8,
                 _ => 0,

@@ -9,7 +9,7 @@ use crate::error::ToolError;
 use crate::exit;
 use crate::output::{Element, Out};
 
-/// Agents that are installed.
+/// Lists the installed agents.
 pub(super) fn list(command: &str, given: &Given, out: &mut Out) -> Result<(), ToolError> {
     let spec = given.get(command).unwrap_or_default();
     let names = match command {

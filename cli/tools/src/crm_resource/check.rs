@@ -1,4 +1,4 @@
-//! Why a resource does not run, or runs in the wrong place.
+//! Diagnoses why a resource is stopped or misplaced.
 
 use cib_model::Role;
 

@@ -18,12 +18,12 @@ use crate::exit;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
-/// Pacemaker's numbers for how an execution has ended.
+/// Pacemaker's execution status codes.
 const DONE: i32 = 0;
 const TIMED_OUT: i32 = 2;
 const NOT_INSTALLED: i32 = 7;
 
-/// What to run, and for which resource.
+/// An agent invocation.
 struct Call {
     /// The resource, if it is a configured one.
     resource: Option<String>,
@@ -39,7 +39,7 @@ struct Call {
     timeout: Duration,
 }
 
-/// What an agent stands for that is not a program with the interface of OCF.
+/// A non-OCF service that is used as an agent.
 enum Service {
     Script(PathBuf),
     Unit(String),
@@ -72,8 +72,8 @@ impl Service {
         }
     }
 
-    /// The exit status that an OCF agent would have: those of init scripts are in the Linux Standard Base,
-    /// "Init Script Actions", and those of systemctl are similar.
+    /// Maps an exit status to OCF. Init script codes are defined in the Linux Standard Base, "Init Script
+    /// Actions"; systemctl's are similar.
     fn status(&self, action: &str, code: i32) -> i32 {
         match (self, action, code) {
             (_, _, 0) => 0,
@@ -122,7 +122,7 @@ fn target(command: &str, work: &Work<'_>) -> Result<usize, ToolError> {
     Err(ToolError::new(exit::UNIMPLEMENTED, text))
 }
 
-/// The timeout of an action in the configuration: that of the operation, or the default.
+/// An action's configured timeout: the operation's own, or the default.
 fn configured_timeout(work: &Work<'_>, rsc: &RscView, action: &str) -> Option<String> {
     let def = &rsc.def;
     let op = def.ops.iter().filter(|op| *op.name == *action).min_by_key(|op| op.interval_ms);
@@ -154,7 +154,7 @@ fn overrides(command: &str, given: &Given) -> Result<Vec<(String, String)>, Tool
     pairs(first.into_iter().chain(given.rest.iter().map(String::as_str)))
 }
 
-/// The parameters and meta-attributes of a resource, by the names that its agent gets them under.
+/// A resource's parameters and meta-attributes, named as its agent receives them.
 pub(crate) fn agent_params(
     cluster: &Cluster,
     ix: usize,

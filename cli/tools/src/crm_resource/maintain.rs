@@ -31,7 +31,7 @@ pub(super) fn primitives(work: &Work<'_>, ix: usize, list: &mut Vec<usize>) {
     rsc.children.iter().for_each(|c| primitives(work, *c, list));
 }
 
-/// Deletes the history of failed resources, or of all, on these nodes.
+/// Deletes the history of failed or all resources on the selected nodes.
 fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), ToolError> {
     let host = work.node_name();
     let on = host.clone().unwrap_or("all nodes".into());
@@ -61,7 +61,8 @@ fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), T
     for ix in list {
         let rsc = work.cluster.rsc(ix);
         let id = agent_name(rsc).to_owned();
-        // A node that was shut down has no history to show. To name it releases the resource from it.
+        // A node that was shut down has no history. Specifying it explicitly clears the resource's shutdown
+        // lock.
         if !failed_only && rsc.locked_to.is_some() && rsc.locked_to == work.node {
             done.extend(host.clone().map(|name| (id.clone(), name)));
         }
@@ -71,7 +72,7 @@ fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), T
             if host.as_ref().is_some_and(|h| *h != name) {
                 continue;
             }
-            // A count can outlast the record of its operation.
+            // A fail count can outlive its operation record.
             let is_counted = known.fail_count > 0 && operation.is_none();
             let failed = work.cluster.view.failed.iter().any(|f| {
                 let key = f.op.key().and_then(cib_model::parse_op_key);
@@ -124,13 +125,13 @@ fn fail(work: &Work<'_>) -> Result<(), ToolError> {
     }
 }
 
-/// How long to wait for the cluster.
+/// Timeout for waiting for the cluster.
 pub(super) fn timeout(work: &Work<'_>) -> Duration {
     let ms = work.given.get("timeout").map(|t| cib_model::parse_interval_ms(Some(t)));
     Duration::from_millis(ms.map_or(3_600_000, u64::from))
 }
 
-/// Waits until the cluster has nothing to do and `done` holds.
+/// Waits until the cluster is idle and `done` holds.
 pub(super) fn wait(work: &mut Work<'_>, done: &dyn Fn(&Cluster) -> bool) -> Result<(), ToolError> {
     let is_done = |cluster: &Cluster| !cluster.is_busy() && done(cluster);
     if !work.cib.is_live() {

@@ -93,7 +93,7 @@ fn property(work: &Work<'_>, at: usize, name: &str) -> Option<String> {
     attrs.iter().find(|(n, _)| **n == *name).map(|(_, value)| value.to_string())
 }
 
-/// The older form of `--get-parameter --element`, which says nothing about a missing attribute.
+/// The legacy form of `--get-parameter --element`, which is silent about a missing attribute.
 pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let name = work.given.get("get-property").unwrap_or_default();
     if let Some(value) = property(work, work.rsc()?, name) {
@@ -104,7 +104,7 @@ pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolErr
     Ok(())
 }
 
-/// The older form of `--set-parameter --element`.
+/// The legacy form of `--set-parameter --element`.
 pub(super) fn set_property(work: &mut Work<'_>) -> Result<(), ToolError> {
     let given = work.given;
     let Some(kind) = given.get("resource-type").filter(|kind| !kind.is_empty()) else {
@@ -166,7 +166,7 @@ fn search(
     Ok(pairs)
 }
 
-/// Which resources a change of a meta-attribute applies to.
+/// The resources that a meta-attribute change applies to.
 fn targets(
     work: &mut Work<'_>,
     at: usize,
@@ -385,14 +385,14 @@ fn update(
     Ok(())
 }
 
-/// Refuses a parameter that its agent would not take, unless it is forced. The agents of this machine
-/// are those of a running cluster, and need not be those that a file is meant for.
+/// Rejects a parameter that the agent would not accept, unless forced. Skipped for a CIB file, which may
+/// target other agents than the local ones.
 fn check(work: &Work<'_>, xml: &str) -> Result<(), ToolError> {
     if work.force || !work.checked || !work.cib.is_live() {
         return Ok(());
     }
     let before = &work.cluster.doc;
-    // If there is none, the change itself will report the reason.
+    // If the change is invalid, applying it will report the error.
     let Some(after) = checks::changed(before, &merging("resources", xml.to_string())) else {
         return Ok(());
     };

@@ -12,7 +12,7 @@ use crate::exit;
 use crate::output::Out;
 use crate::preference::{self, Preference};
 
-/// When a constraint expires, if it does.
+/// The constraint's expiry time, if any.
 fn lifetime(work: &Work<'_>, out: &mut Out) -> Result<Option<String>, ToolError> {
     let Some(text) = work.given.get("lifetime") else { return Ok(None) };
     let Some(duration) = Duration::parse(text) else {
@@ -80,7 +80,7 @@ fn promoted_nodes(work: &Work<'_>, ix: usize) -> Vec<usize> {
     children.filter(|c| c.state == Role::Promoted).filter_map(|c| c.current).collect()
 }
 
-/// Bans a resource from where it is.
+/// Bans a resource from its current node.
 fn ban_here(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     let at = work.rsc()?;
     let name = work.name.clone();
@@ -112,7 +112,7 @@ fn ban_here(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     ))
 }
 
-/// Nodes that count as places where the resource is active.
+/// Nodes on which the resource counts as active.
 fn active_nodes(work: &Work<'_>, ix: usize) -> Vec<usize> {
     let rsc = work.cluster.rsc(ix);
     if rsc.def.kind == ResourceKind::Clone {

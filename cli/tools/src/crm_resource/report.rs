@@ -43,7 +43,7 @@ pub(super) fn for_cts(cluster: &Cluster, out: &mut Out) {
         left.extend(rsc.children.iter().rev());
         let def = &rsc.def;
         let is_fence_device = def.class.as_deref() == Some("stonith");
-        // The bits are Pacemaker's.
+        // The bit positions match Pacemaker's.
         let facts = [
             (0, rsc.removed),
             (1, rsc.managed),
@@ -127,7 +127,7 @@ pub(super) fn locate(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// The element of a resource, merged with that of its template.
+/// A resource's element, merged with its template.
 fn expanded(doc: &Doc, found: Node<'_>) -> Doc {
     let own = Doc::from_node(found);
     let template = found.attr("template").and_then(|t| doc.root().find_id(t));
@@ -267,7 +267,7 @@ fn operation(
     xml.push(element);
 }
 
-/// Digest over parameters, whatever their order.
+/// Order-independent digest of parameters.
 pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
     let mut sorted: Vec<_> = params.iter().map(|(n, v)| (n.as_ref(), v.as_ref())).collect();
     sorted.sort_unstable();
@@ -361,8 +361,8 @@ pub(super) fn digests(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// The operation that best tells the parameters of a resource on a node: a start or probe with a
-/// digest for reloads, else a non-recurring one, else any.
+/// The operation that best reflects a resource's parameters on a node: a start or probe with a reload digest,
+/// else a non-recurring one, else any.
 fn best_op(cluster: &Cluster, node: usize, ix: usize) -> Option<Node<'_>> {
     let node = cluster.node(node);
     let rsc = cluster.rsc(ix);

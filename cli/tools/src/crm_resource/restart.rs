@@ -1,4 +1,4 @@
-//! `--restart`: stops the resource that is named, and lets it start again.
+//! `--restart`: stops a resource and lets it start again.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ use crate::output::Out;
 use crate::pause::{Pause, append, end_after, members};
 use crate::show::Cluster;
 
-/// How many instances of each primitive are active.
+/// Number of active instances per primitive.
 type Active = BTreeMap<String, usize>;
 
 /// The operations that let the resource start again, while it is being kept stopped.
@@ -39,7 +39,7 @@ pub(super) fn run(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     out.line(&format!("Waiting for {id} to stop"));
     out.flush();
     let waited = wait(work, &|_| true);
-    // In any case the resource must not stay stopped.
+    // The resource must not stay stopped, whatever the outcome.
     let mut steps = release.lock().unwrap_or_else(PoisonError::into_inner);
     work.commit(std::mem::take(&mut *steps))?;
     drop(steps);
@@ -58,18 +58,18 @@ pub(super) fn run(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
         let text = format!("{name} has not started again; see 'systole explain {name}'");
         return Err(ToolError::new(exit::TIMEOUT, text));
     }
-    // What depends on it may be waiting for a node attribute, which an idle DC does not know of.
+    // Dependent resources may still be waiting for a node attribute, even though the DC is idle.
     wait(work, &|cluster| missing(&stopped, &active(cluster, None)).is_empty())
 }
 
-/// What is restarted.
+/// The target of a restart.
 #[derive(Debug)]
 struct Target {
     /// The id of the resource in the configuration.
     id: String,
     /// For a clone or bundle: the only node where it is restarted.
     node: Option<String>,
-    /// Its primitives that are active.
+    /// The active primitives.
     running: Vec<String>,
 }
 
@@ -102,7 +102,7 @@ impl Target {
     }
 }
 
-/// Has the cluster stop the resource, and notes how to take that back.
+/// Stops the resource, and records the operations that undo the stop.
 fn stop(work: &mut Work<'_>, target: &Target, release: &Release) -> Result<(), ToolError> {
     let end = end_after(timeout(work));
     let doc = work.cluster.doc.clone();
@@ -117,7 +117,7 @@ fn stop(work: &mut Work<'_>, target: &Target, release: &Release) -> Result<(), T
     let mut release = release.lock().unwrap_or_else(PoisonError::into_inner);
     *release = match work.cib.apply(&pause.begin, false) {
         Ok(_) => vec![pause.end],
-        // Operators often may change target-role and nothing else.
+        // ACLs often allow operators to change only target-role.
         Err(error) if error.kind == ErrorKind::Denied && target.node.is_none() => {
             let (begin, end) = by_target_role(element);
             work.commit(begin)?;
@@ -179,7 +179,7 @@ fn release_on_signal(release: Release) -> Result<(), ToolError> {
     Ok(())
 }
 
-/// What is active on a node, or anywhere. Instances are counted, because their numbers change.
+/// Active primitives on a node, or anywhere. Instances are counted because their numbers are not stable.
 fn active(cluster: &Cluster, node: Option<&str>) -> Active {
     let mut active = Active::new();
     let is_meant = |at: &usize| node.is_none_or(|name| *cluster.node(*at).name == *name);
@@ -204,7 +204,7 @@ mod tests {
     use crate::args::Given;
     use crate::cib::FileCib;
 
-    /// A group whose members have roles of their own, and a clone; all of it runs.
+    /// A group whose members have their own roles, and a clone, all running.
     fn cib() -> String {
         let primitive = |id: &str, name: &str, value: &str| {
             format!(

@@ -1,4 +1,4 @@
-//! Simulations for other programs: what follows from an event, until nothing is left to do.
+//! Simulation API for other programs: applies events and runs until the cluster is idle.
 
 use std::sync::Arc;
 
@@ -14,27 +14,27 @@ use crate::error::ToolError;
 use crate::exit;
 use crate::output::Out;
 
-/// How many plans are carried out: a fence or a failure leads to a second one. What is left to do after
-/// the last one stays undone.
+/// Maximum number of transitions; a fence or failure causes a second one. Actions remaining after the last
+/// are not executed.
 const PLANS_MAX: usize = 4;
 
-/// What has followed from some events.
+/// The result of a simulation.
 pub struct Course {
-    /// The CIB in the end.
+    /// The final CIB.
     pub cib: Arc<Doc>,
-    /// The cluster in the end.
+    /// The final cluster state.
     pub view: Overview,
-    /// What the cluster has done, in order.
+    /// The changes that the cluster made, in order.
     pub changes: Vec<Change>,
-    /// The nodes that it has fenced.
+    /// The nodes that were fenced.
     pub fenced: Vec<String>,
 }
 
-/// Assumes events, which are given as options of `crm_simulate`, and carries out all that the cluster
-/// plans then. Every operation and every fence succeeds.
+/// Injects events, given as `crm_simulate` options, and executes all resulting transitions. Every operation
+/// and every fence succeeds.
 ///
 /// # Errors
-/// If one of the events cannot happen in this cluster.
+/// If an event is impossible in this cluster.
 pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<Course, ToolError> {
     let wrong = |text| ToolError::new(exit::USAGE, text);
     let given = &args::parse(OPTIONS, events).map_err(wrong)?;

@@ -1,4 +1,4 @@
-//! Simulates the execution of a transition: every action succeeds, except those that are to fail.
+//! Simulates the execution of a transition: every action succeeds, except for injected failures.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,16 @@ use crate::output::Element;
 /// The state of the simulated transition.
 struct Run<'a> {
     transition: &'a Transition,
-    /// Resources whose id in the transition differs from that in the configuration.
+    /// Resources with different ids in the transition and the configuration.
     renamed: &'a BTreeSet<Str>,
     /// Actions with a lower priority are no longer started.
     abort_priority: i32,
-    /// The actions carried out, if they are shown as XML.
+    /// The executed actions, for XML output.
     xml: Option<Element>,
 }
 
 impl Run<'_> {
-    /// Records an action, if they are shown as XML.
+    /// Records an action for XML output.
     fn show(&mut self, what: impl FnOnce() -> Element) {
         if let Some(xml) = &mut self.xml {
             xml.push(what());
@@ -40,7 +40,7 @@ impl Session<'_> {
             .filter(|r| !known(&r.id) && r.long_id.as_deref().is_some_and(known))
             .map(|r| r.id.clone())
             .collect();
-        // Frees the memory of the planner first.
+        // Free the scheduler's memory first.
         let transition = &plan.into_transition();
         if !self.quiet {
             self.out.spacer();
@@ -184,7 +184,7 @@ impl Session<'_> {
         failure.is_none()
     }
 
-    /// The name and the result with which an operation is to fail.
+    /// The name and result of the failure injected for an operation, if any.
     fn failure_of(
         &self,
         names: &[&str],
@@ -192,7 +192,7 @@ impl Session<'_> {
         interval_ms: u32,
         node: &str,
     ) -> Option<(String, i64)> {
-        // They have been checked before.
+        // The specs were validated earlier.
         let specs = self.given.all("op-fail").into_iter().filter_map(|text| Spec::parse(text).ok());
         let mut specs = specs.filter(|spec| {
             spec.node.eq_ignore_ascii_case(node)
@@ -204,8 +204,7 @@ impl Session<'_> {
     }
 }
 
-/// The parameters that count for the digest of an action: those of the resource, and the timeout if
-/// it recurs.
+/// The parameters in an action's digest: the resource's, plus the timeout for a recurring action.
 fn digested(action: &Action, interval_ms: u32) -> Vec<(Str, Str)> {
     let own = |name: &str| {
         !name.starts_with("CRM_meta_") && name != "crm_feature_set"

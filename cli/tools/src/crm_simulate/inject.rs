@@ -22,7 +22,7 @@ const EVENTS: [&str; 10] = [
     "op-inject",
 ];
 
-/// Whether the command line contains any.
+/// Whether the command line injects any events.
 pub(super) fn wanted(given: &Given) -> bool {
     EVENTS.iter().any(|event| given.has(event))
 }
@@ -52,10 +52,10 @@ pub(super) struct Spec<'a> {
 }
 
 impl<'a> Spec<'a> {
-    /// Parses one.
+    /// Parses a spec.
     ///
     /// # Errors
-    /// If it does not have this form.
+    /// If `text` is malformed.
     pub(super) fn parse(text: &'a str) -> Result<Spec<'a>, ToolError> {
         let parts = || {
             let (key, rest) = text.split_once('@')?;
@@ -69,7 +69,7 @@ impl<'a> Spec<'a> {
         parts().ok_or_else(|| refused(format!("Invalid operation spec '{text}': {form}")))
     }
 
-    /// Refuses what cannot happen in this cluster, because it would change nothing or invent a node.
+    /// Rejects a result that is impossible in this cluster, because it would have no effect or invent a node.
     pub(super) fn check(&self, given: &Given, cluster: &Cluster) -> Result<(), ToolError> {
         let Spec { resource, operation, interval_ms, node, .. } = *self;
         check_node(given, cluster, node)?;
@@ -100,7 +100,7 @@ fn refused(text: String) -> ToolError {
     ToolError::new(exit::USAGE, text)
 }
 
-/// Refuses a node that does not exist. Only `--node-up` may name a new one.
+/// Rejects an unknown node. Only `--node-up` may introduce one.
 fn check_node(given: &Given, cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     let nodes = || cluster.view.nodes.iter().map(|node| &*node.name);
     if nodes().chain(given.all("node-up")).any(|known| known == name) {
@@ -111,7 +111,6 @@ fn check_node(given: &Given, cluster: &Cluster, name: &str) -> Result<(), ToolEr
 }
 
 impl Session<'_> {
-    /// Injects the events.
     pub(super) fn inject(&mut self, state: &mut State, before: &Cluster) -> Result<(), ToolError> {
         let given = self.given;
         let (quorum, watchdog) = (given.get("quorum"), given.get("watchdog"));
@@ -223,7 +222,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Counts a failure, unless the result is not one; a `fatal` one rules the node out.
+    /// Increments the fail count if the result is a failure; a `fatal` one bans the node.
     pub(super) fn failure(
         &mut self,
         state: &mut State,

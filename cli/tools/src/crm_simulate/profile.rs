@@ -14,7 +14,7 @@ use crate::input;
 use crate::output::Element;
 
 impl Session<'_> {
-    /// Plans for every XML file in a folder, and prints how long that took.
+    /// Runs the scheduler on every XML file in a directory, and prints the timings.
     pub(super) fn profile(&mut self, folder: &str) -> Result<i32, ToolError> {
         let times = match self.given.get("repeat").map(str::parse::<u32>) {
             None => 1,

@@ -7,7 +7,6 @@ use cib_xml::{Doc, Node, NodeId, patch};
 
 use crate::crm_resource::hash;
 
-/// The CIB.
 pub(super) struct State {
     pub(super) doc: Arc<Doc>,
     /// Whether nodes that come up are also added to the configuration.
@@ -16,14 +15,14 @@ pub(super) struct State {
 
 /// A result to record.
 pub(super) struct Record<'a> {
-    /// The resource, as the history names it.
+    /// The resource name used in the history.
     pub(super) resource: &'a str,
     pub(super) operation: &'a str,
     pub(super) interval_ms: u32,
     /// The exit code of the agent, and the expected one.
     pub(super) rc: i64,
     pub(super) target_rc: i64,
-    /// The reason of the failure, if it failed.
+    /// The failure reason, if any.
     pub(super) reason: &'a str,
     pub(super) node: &'a str,
     /// Type and operation of a notification.
@@ -59,7 +58,7 @@ fn child_with_id(doc: &mut Doc, parent: NodeId, name: &str, id: &str) -> NodeId 
 }
 
 impl State {
-    /// Makes one change, and counts it.
+    /// Applies one change and increments the version.
     pub(super) fn step<T>(&mut self, change: impl FnOnce(&mut Doc) -> T) -> T {
         let doc = Arc::make_mut(&mut self.doc);
         doc.begin();
@@ -76,7 +75,7 @@ impl State {
         result
     }
 
-    /// The id that the configuration has for a node of this name.
+    /// The configured id of the node with this name.
     fn node_id(&self, name: &str) -> Option<String> {
         let nodes = cib_model::section(self.doc.root(), "nodes")?;
         let node = nodes.children_named("node").find(|n| n.attr("uname") == Some(name))?;

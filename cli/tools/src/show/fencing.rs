@@ -17,7 +17,7 @@ pub(crate) struct Fencing {
 }
 
 impl Fencing {
-    /// `events` has the latest at its end.
+    /// `events` is ordered oldest first.
     pub(crate) fn new(events: Vec<(Record, u64)>, full: bool) -> Fencing {
         let mut shown: Vec<(Record, u64)> = Vec::new();
         for (record, at) in events.into_iter().rev() {
@@ -36,7 +36,7 @@ impl Fencing {
         self.list("Failed Fencing Actions", &["failed"], report, out);
     }
 
-    /// Successful operations and those in progress, as the report wants them.
+    /// Prints successful and pending operations, as selected by the report.
     pub(super) fn print_others(&self, report: &Report, out: &mut Out) {
         match (report.has(Section::FencingDone), report.has(Section::FencingPending)) {
             (true, true) => self.list("Fencing History", &["success", "pending"], report, out),
@@ -103,7 +103,7 @@ impl Fencing {
         format!("{action} of {target} {text}{}", later.unwrap_or_default())
     }
 
-    /// If this operation has failed: the node that has done the same since.
+    /// For a failed operation, the node that later executed the same one successfully.
     fn later_success(&self, ix: usize) -> Option<&str> {
         let (failed, _) = self.events.get(ix).filter(|(r, _)| status(r) == "failed")?;
         let (success, _) = self.events[..ix].iter().find(|(later, _)| {
@@ -154,7 +154,7 @@ fn event_xml(record: &Record, at: u64) -> Element {
         State::Done | State::Pending => None,
     };
     let ended = record.state != State::Pending;
-    // In the order in which Pacemaker has them: scripts search the text.
+    // Keep Pacemaker's attribute order, because scripts grep the text.
     Element::new("fence_event")
         .attr("action", &record.action)
         .attr("target", &record.target)
@@ -162,7 +162,7 @@ fn event_xml(record: &Record, at: u64) -> Element {
         .attr("origin", &record.id.asked_by)
         .attr("status", status(record))
         .maybe("exit-reason", reason)
-        // Pacemaker's number for an operation that is being executed.
+        // Pacemaker's status code for an operation in progress.
         .maybe("extended-status", (!ended).then_some(1))
         .maybe("delegate", record.executor.as_ref())
         .maybe("completed", ended.then(|| completed_text(at)))

@@ -28,7 +28,7 @@ pub(crate) fn interval_text(ms: u32) -> String {
     out
 }
 
-/// How the execution of an operation ended.
+/// Describes an operation's execution status.
 pub(crate) fn status_text(status: Option<i32>) -> &'static str {
     match status.unwrap_or(0) {
         -1 => "Pending",
@@ -48,7 +48,7 @@ pub(crate) fn status_text(status: Option<i32>) -> &'static str {
     }
 }
 
-/// The operations of a history that are worth showing, in the order of their calls.
+/// The history operations to display, in call order.
 pub(crate) fn shown_ops<'a>(view: &'a Overview, history: &RscHistoryView) -> Vec<&'a HistoryOp> {
     let mut ops: Vec<&HistoryOp> = view
         .ops(history)

@@ -20,7 +20,7 @@ impl<'a> List<'a> {
         List { title, open: false, out }
     }
 
-    /// The output, after the title.
+    /// Returns the output, printing the title first if necessary.
     pub(super) fn open(&mut self) -> &mut Out {
         if !self.open {
             self.open = true;
@@ -52,7 +52,7 @@ impl Cluster {
         text
     }
 
-    /// Prints resources; if there are none, prints a line that says so on request.
+    /// Prints resources, or optionally a line that says there are none.
     pub(crate) fn print_resources(
         &self,
         show: Show,
@@ -280,7 +280,7 @@ impl Cluster {
         self.description(ix, show).map(|n| format!(" ({n})")).unwrap_or_default()
     }
 
-    /// The resource's note, if notes are to be shown.
+    /// The resource's description, if descriptions are shown.
     pub(crate) fn description(&self, ix: usize, show: Show) -> Option<&str> {
         let note = self.rsc(ix).def.description.as_deref();
         note.filter(|_| show.description || show.detail || show.rsc_only)
@@ -415,7 +415,7 @@ impl Cluster {
             return list.close();
         }
         let mut count = 0;
-        // An instance may inherit it from the resource that was cloned.
+        // An instance may inherit the target role from the cloned resource.
         let inner = || rsc.children.first().and_then(|c| meta(self.rsc(*c), "target-role"));
         let target = meta(rsc, "target-role").or_else(inner).and_then(Role::parse);
         let lesser = match (rsc.promotable, target) {
