@@ -25,7 +25,8 @@ pub(crate) enum Verb {
         /// The ticket
         ticket: String,
     },
-    /// Put a ticket in standby before releasing it: no further resources are started with it
+    /// Put a ticket in standby before revoking it: its resources are stopped or demoted without applying the
+    /// loss policy
     Standby {
         /// The ticket
         ticket: String,
