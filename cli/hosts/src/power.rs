@@ -7,9 +7,9 @@ use fence_agents_ipmi::{ChassisControl, PowerControl, PowerError};
 
 use crate::inner::Inner;
 
-/// How long the host stays off during a power cycle.
+/// Off time during a power cycle.
 const CYCLE_PAUSE: Duration = Duration::from_secs(1);
-/// How long a soft shutdown waits for the processes of the host.
+/// Grace period for the host's processes in a soft shutdown.
 const SOFT_WAIT: Duration = Duration::from_secs(20);
 
 /// The power switch of a host, as its BMC uses it.

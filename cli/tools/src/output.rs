@@ -160,7 +160,7 @@ pub struct Out {
     pub format: Format,
     /// Whether to print as little as possible.
     pub quiet: bool,
-    /// How often `--verbose` was given.
+    /// Number of `--verbose` flags.
     pub verbose: usize,
     request: String,
     stack: Vec<Element>,

@@ -78,7 +78,7 @@ pub(crate) enum Verb {
     },
     /// Show whether the fence devices of each node work, as the other nodes have verified
     Readiness,
-    /// Check the configuration for whether every node can be fenced by every other node, despite other
+    /// Audit the configuration: check that every node can be fenced by every other node, despite other
     /// failures
     Audit(audit::Args),
     /// Test fencing by moving a node's resources away and fencing it, or show which nodes are due for a test

@@ -25,8 +25,7 @@ pub(crate) enum Verb {
         /// The ticket
         ticket: String,
     },
-    /// Put a ticket in standby before revoking it: its resources are stopped or demoted without applying the
-    /// loss policy
+    /// Put a ticket in standby before revoking it: its resources are stopped or demoted
     Standby {
         /// The ticket
         ticket: String,

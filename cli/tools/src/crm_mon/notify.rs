@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crm_api::{Event, EventKind, Request, Response};
 
-/// How long to wait before reconnecting to the cluster.
+/// Reconnect interval.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// The program, and the events that it is run for.

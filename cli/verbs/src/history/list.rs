@@ -149,7 +149,7 @@ fn line(entry: &Entry) -> String {
     }
 }
 
-/// How long a transition took.
+/// Formats a transition's duration.
 pub(super) fn duration(transition: &Transition) -> String {
     let ms = transition.ended_ms.saturating_sub(transition.at_ms);
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
