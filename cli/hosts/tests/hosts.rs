@@ -107,7 +107,7 @@ fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, fence_agent
 
 #[test]
 #[ignore = "needs root"]
-fn hosts_live_and_die() {
+fn host_lifecycle_and_isolation() {
     let folder = Folder::new("live");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -162,7 +162,7 @@ fn hosts_live_and_die() {
 
 #[test]
 #[ignore = "needs root"]
-fn the_bmc_switches_its_host_and_outlives_it() {
+fn bmc_controls_power_and_responds_while_host_is_off() {
     let folder = Folder::new("bmc");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();
@@ -255,7 +255,7 @@ fn partitions_and_frozen_hosts() {
 
 #[test]
 #[ignore = "needs root"]
-fn one_run_at_a_time_and_nothing_left_behind() {
+fn runs_are_exclusive_and_leave_no_leftovers() {
     let folder = Folder::new("end");
     let hosts = Hosts::new(config(&folder)).unwrap();
     hosts.power_on_all().unwrap();

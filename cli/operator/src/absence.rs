@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_absence_is_told_with_the_time_that_is_left_and_with_what_has_decided() {
+    fn outage_reports_remaining_time_and_deciding_event() {
         let info = Info { awaited: vec![("n2".to_owned(), 2150)], ..Info::default() };
         let story = |node: &str| Absence {
             node: node.to_owned(),

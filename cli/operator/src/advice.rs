@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_without_a_device_are_named() {
+    fn warns_about_nodes_without_fence_device() {
         let list = "<nvpair id=\"n\" name=\"pcmk_host_list\" value=\"a, c\"/>";
         let told = advice(&device(list), "");
         assert_eq!(told.len(), 1, "{told:?}");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_takes_longer_than_it_may_is_named() {
+    fn warns_about_too_short_start_timeout() {
         let status = "<node_state id=\"1\" uname=\"a\"><lrm id=\"1\"><lrm_resources>\
             <lrm_resource id=\"f\" class=\"stonith\" type=\"fence_ipmilan\"><lrm_rsc_op id=\"o\" \
             operation=\"start\" operation_key=\"f_start_0\" interval=\"0\" exec-time=\"31000\" \

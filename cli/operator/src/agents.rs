@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_says_nothing_readable_is_an_error_and_no_panic() {
+    fn unreadable_metadata_is_an_error() {
         for text in ["", "<resource-agent", "<resource-agent>", "no XML"] {
             let result = described(&named("ocf:t:x").unwrap(), text);
             assert!(result.is_err(), "{text}");

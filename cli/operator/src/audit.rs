@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_audit_knows_the_addresses_of_nodes_and_of_resources() {
+    fn audit_uses_node_and_resource_addresses() {
         let xml = "<cib><configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-p\" \
             name=\"priority-fencing-delay\" value=\"0\"/></cluster_property_set></crm_config>\
             <nodes><node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/></nodes>\

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_can_be_tied_to_the_version_that_it_was_made_for() {
+    fn conditional_change_requires_expected_version() {
         let live = Doc::parse(
             &LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\""),
         )
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_neither_confirms_a_change_nor_has_one_wait_again() {
+    fn applying_a_file_preserves_confirmation_state() {
         let text = LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\"");
         let live = Doc::parse(&text).unwrap();
         let after = Doc::parse(&text.replace("type=\"y\"", "type=\"z\"")).unwrap();
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_becomes_what_the_file_says() {
+    fn file_replaces_section() {
         let told = changes(
             "<configuration><resources><primitive id=\"b\" class=\"ocf\" provider=\"x\" \
              type=\"y\"/></resources></configuration>",

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn former_values_and_what_is_gone_are_told() {
+    fn details_show_old_values_and_removed_elements() {
         let at = "resources/primitive[@id='a']/instance_attributes[@id='i']/nvpair[@id='n']";
         let value = told("value=\"1\"", "value=\"2\"");
         assert_eq!(value, [format!("~ {at} (ip): value=2 (was 1)")]);

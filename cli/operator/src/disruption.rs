@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_that_would_interrupt_what_must_go_on_is_refused_with_the_reason() {
+    fn disruptive_change_is_rejected_with_reason() {
         let state = |id: &str, name: &str, history: &str| {
             format!(
                 "<node_state id=\"{id}\" uname=\"{name}\" in_ccm=\"true\" crmd=\"online\" join=\"member\" \

@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_drill_is_overdue_unless_one_has_passed_lately() {
+    fn drill_is_overdue_without_recent_pass() {
         let now = Date::parse("2026-12-20 05:00:00Z").unwrap().epoch();
         let is_overdue = |text| recorded("a", text, now, 90).overdue;
         assert!(is_overdue(None));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_drill_is_told_apart_from_its_result() {
+    fn parses_drill_time_and_result() {
         let told = |text| {
             let last = recorded("a", Some(text), 0, 90);
             (last.at_s, last.result.unwrap())

@@ -175,7 +175,7 @@ mod tests {
     use crate::change;
 
     #[test]
-    fn what_is_left_on_a_node_is_named_with_what_keeps_it_there() {
+    fn remaining_resources_are_listed_with_reason() {
         let left = |meta: &str, stop: &str| {
             let op = "<lrm_rsc_op id=\"db_last_0\" operation_key=\"db_start_0\" operation=\"start\" \
                       interval=\"0\" call-id=\"2\" rc-code=\"0\" op-status=\"0\" \
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn transient_attributes_change_where_they_are() {
+    fn transient_attributes_are_updated_in_place() {
         let cib = Doc::parse(
             "<cib admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\"><configuration><crm_config/><nodes/>\
              <resources/><constraints/></configuration><status><node_state id=\"1\" uname=\"a\">\

@@ -141,7 +141,7 @@ mod tests {
     use super::check;
 
     #[test]
-    fn what_would_have_no_effect_is_refused() {
+    fn rejects_ineffective_options() {
         let check = |text: &str| check(&[text.to_owned()]).map_err(|e| e.to_string());
         assert_eq!(check("stonith-enabled=false"), Ok(()));
         assert_eq!(check("no-quorum-policy=freeze"), Ok(()));

@@ -471,7 +471,7 @@ mod tests {
     use crate::change;
 
     #[test]
-    fn words_become_a_primitive() {
+    fn builds_primitive_from_tokens() {
         let words: Vec<String> =
             "ip=10.0.0.1 op monitor interval=1s timeout=5s meta migration-threshold=3"
                 .split(' ')
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_is_cleaned_up_under_the_names_that_executors_know_all_of_it_by() {
+    fn cleanup_uses_executor_names_of_all_members() {
         let primitive =
             |id: &str| format!("<primitive id=\"{id}\" class=\"ocf\" provider=\"t\" type=\"x\"/>");
         let clone = |id, unique, inner: String| {
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_stops_a_resource_for_a_limited_time_and_leaves_its_target_role_alone() {
+    fn restart_stop_expires_and_preserves_target_role() {
         let cib = Doc::parse(
             "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
              <configuration><crm_config/><nodes/><resources><primitive id=\"db\" class=\"ocf\" \
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_words_are_named() {
+    fn errors_name_the_invalid_token() {
         for (agent, words, expected) in [
             ("ocf:a", vec![], "is not a valid agent name"),
             ("Dummy", vec!["ip".to_owned()], "'ip' is not of the form"),

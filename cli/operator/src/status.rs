@@ -497,7 +497,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_writes_a_crash_dump_if_it_has_said_so_in_this_absence() {
+    fn crash_dump_is_reported_only_for_current_outage() {
         let story = Absence { node: "b".to_owned(), since_ms: 50_500, ..Absence::default() };
         let fence = |device: &str, at_s: u64, state: &str| -> Record {
             let id =
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_runs_since_its_start_and_not_since_it_was_looked_at() {
+    fn uptime_counts_from_start_not_from_monitor() {
         let view = after(DB, &["start", "monitor"]);
         let told = resource(&view, &view.resources[view.top[0]]);
         assert_eq!((&*told.state, told.since_s), ("Started", Some(1000)));
@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_that_was_moved_by_hand_says_so() {
+    fn status_notes_manual_moves() {
         let told = |cib: String, location: &str| {
             let location =
                 format!("<constraints><rsc_location {location} node=\"a\"/></constraints>");
@@ -588,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_that_could_be_promoted_is_unpromoted_from_its_start_on() {
+    fn started_promotable_instance_is_unpromoted() {
         let state = |operations: &[&str]| {
             let view = after(&promotable(""), operations);
             resource(&view, &view.resources[view.top[0]]).members[0].state.clone()
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_since_when_something_is_under_way() {
+    fn status_reports_start_time_of_pending_operations() {
         let stop = "<lrm_rsc_op id=\"db_stop\" operation_key=\"db_stop_0\" operation=\"stop\" interval=\"0\" \
                     call-id=\"-1\" rc-code=\"193\" op-status=\"-1\" transition-key=\"1:1:0:a\" \
                     last-rc-change=\"2000\"/></lrm_resource>";
@@ -622,7 +622,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_what_keeps_resources_from_being_started() {
+    fn status_reports_why_resources_cannot_start() {
         let view = view_of(
             Doc::parse(
                 "<cib validate-with=\"pacemaker-4.0\" have-quorum=\"1\"><configuration><crm_config/><nodes>\
@@ -658,7 +658,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_how_much_time_is_left_to_confirm_a_change() {
+    fn status_reports_remaining_confirmation_time() {
         let cib = |agent: &str| {
             Doc::parse(&format!(
                 "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
@@ -678,7 +678,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_only_vote_are_shown_as_such() {
+    fn status_marks_vote_only_nodes() {
         let peer = |id: u32| -> crm_api::PeerHealth {
             let peer = serde_json::json!({
                 "node": id, "name": format!("n{id}"), "state": "heard", "for_ms": 1, "links": []
@@ -698,7 +698,7 @@ mod tests {
     }
 
     #[test]
-    fn without_quorum_the_missing_nodes_that_only_vote_are_named() {
+    fn status_lists_missing_vote_only_nodes_without_quorum() {
         let voter = |name: &str, state: &str| Node {
             name: name.to_owned(),
             state: state.to_owned(),

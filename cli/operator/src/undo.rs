@@ -64,14 +64,14 @@ mod tests {
     const B: &str = "<primitive id=\"b\" type=\"x\"/>";
 
     #[test]
-    fn what_came_since_stays() {
+    fn undo_keeps_later_changes() {
         gives(A, A2, &format!("{A2}{B}"), &format!("{A}{B}"));
         gives("", A, &format!("{A}{B}"), B);
         gives(A, "", B, &format!("{A}{B}"));
     }
 
     #[test]
-    fn what_was_changed_since_is_not_taken_back() {
+    fn undo_does_not_revert_conflicting_later_changes() {
         assert!(undo(A, A2, A3).is_err());
         assert!(undo(A, A2, B).is_err());
         assert!(undo("", A, A2).is_err());

@@ -30,7 +30,7 @@ fn refused(text: &str, reason: &str) {
 }
 
 #[test]
-fn everything_is_written_as_it_was_read() {
+fn all_entries_round_trip() {
     let cib = text::parse(&nodes(), EVERYTHING).unwrap();
     let wrong = cli_operator::change::schema_problems(&cib);
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -63,13 +63,13 @@ fn a_text_that_was_not_edited_changes_nothing() {
 }
 
 #[test]
-fn a_part_of_a_configuration_is_not_taken_for_all_of_it() {
+fn rejects_partial_configuration() {
     refused("", "the text names no node");
     refused("primitive a ocf:t:x", "the text names no node");
 }
 
 #[test]
-fn a_line_never_begins_with_a_word_that_would_be_a_comment() {
+fn wrapped_line_never_starts_with_hash() {
     for length in 1..100 {
         let conditions = vec![format!("#uname ne {}", "n".repeat(length)); 9].join(" or ");
         let text =
@@ -82,7 +82,7 @@ fn a_line_never_begins_with_a_word_that_would_be_a_comment() {
 }
 
 #[test]
-fn a_change_leaves_all_ids_as_they_are() {
+fn edit_preserves_ids() {
     let cib = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0">
         <configuration><crm_config><cluster_property_set id="mine"><nvpair id="p1"
         name="dc-version" value="1"/><nvpair id="p2" name="stonith-enabled" value="false"/>
@@ -114,7 +114,7 @@ fn a_change_leaves_all_ids_as_they_are() {
 }
 
 #[test]
-fn mistakes_are_named_with_their_line() {
+fn errors_include_line_number() {
     refused(
         "# comment
 primitive a ocf:t:x

@@ -52,7 +52,7 @@ fn agents_are_listed_and_described_without_a_cluster() {
 }
 
 #[test]
-fn the_tools_know_every_agent_that_is_built_in() {
+fn tools_list_all_built_in_agents() {
     for name in resource_agents_agents::names() {
         let described = json(&format!("resource describe ocf:systole:{name}"));
         assert!(!described["actions"].as_array().unwrap().is_empty(), "{name}");
@@ -73,7 +73,7 @@ fn the_tools_know_every_agent_that_is_built_in() {
 }
 
 #[test]
-fn agents_that_are_not_there_are_named_with_a_remedy() {
+fn missing_agent_error_includes_remedy() {
     refuses("resource agents nonsense", "the classes are ocf");
     refuses("resource agents ocf:nobody", "the OCF providers are");
     refuses("resource describe ocf:systole:vpi", "did you mean ocf:systole:vip?");
@@ -82,13 +82,13 @@ fn agents_that_are_not_there_are_named_with_a_remedy() {
 }
 
 #[test]
-fn wrong_usage_is_an_exit_status() {
+fn usage_error_sets_exit_status() {
     assert_eq!(systole("nonsense").status.code(), Some(64));
     assert_eq!(systole("--version").status.code(), Some(0));
 }
 
 #[test]
-fn errors_are_json_where_results_would_be() {
+fn errors_are_json_in_json_mode() {
     for (words, status, reason) in [
         ("--json status", 102, "daemon"),
         ("resource describe nothing --json", 1, "is not installed"),
@@ -107,7 +107,7 @@ fn errors_are_json_where_results_would_be() {
 
 /// `cluster setup --ssh` shares the stream with concurrent commands on other hosts.
 #[test]
-fn a_line_of_json_is_written_in_one_piece() {
+fn json_line_uses_a_single_write() {
     let (reader, writer) = UnixDatagram::pair().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
     command.args(["--json", "nonsense"]).stderr(OwnedFd::from(writer)).status().unwrap();

@@ -18,7 +18,7 @@ const CIB: &str = r##"<cib validate-with="pacemaker-99.0"><configuration><crm_co
     </resources><constraints/></configuration><status/></cib>"##;
 
 #[test]
-fn what_a_cluster_needs_and_the_machine_lacks_is_found() {
+fn doctor_finds_missing_prerequisites() {
     let folder = tempfile::tempdir().unwrap();
     let (conf, cib) = (folder.path().join("corosync.conf"), folder.path().join("cib.xml"));
     std::fs::write(&conf, CONF).unwrap();

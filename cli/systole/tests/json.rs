@@ -45,7 +45,7 @@ const CONF: &str = "totem {\n version: 2\n crypto_cipher: none\n crypto_hash: no
     node {\n nodeid: 1\n name: alpha\n ring0_addr: 127.0.0.1\n }\n}\n";
 
 #[test]
-fn results_are_as_the_schema_says() {
+fn results_match_schema() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("cib.xml"), CIB).unwrap();
     std::fs::write(folder.path().join("corosync.conf"), CONF).unwrap();
@@ -107,7 +107,7 @@ fn results_are_as_the_schema_says() {
 }
 
 #[test]
-fn changes_problems_and_warnings_are_as_the_schema_says() {
+fn changes_problems_and_warnings_match_schema() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("cib.xml"), CIB).unwrap();
     let schema = Schema::read();
@@ -134,7 +134,7 @@ fn changes_problems_and_warnings_are_as_the_schema_says() {
 }
 
 #[test]
-fn what_was_done_is_as_the_schema_says() {
+fn outcomes_match_schema() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     write("cib.xml", CIB);
@@ -175,7 +175,7 @@ fn what_was_done_is_as_the_schema_says() {
 }
 
 #[test]
-fn json_is_refused_where_there_is_none() {
+fn verbs_without_json_output_reject_the_flag() {
     for words in ["man", "completion bash", "support-bundle -"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
         let done = command.arg("--json").args(words.split(' ')).output().unwrap();
@@ -185,7 +185,7 @@ fn json_is_refused_where_there_is_none() {
 }
 
 #[test]
-fn faults_are_as_the_schema_says() {
+fn faults_match_schema() {
     let folder = tempfile::tempdir().unwrap();
     let cib = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0"><configuration>
         <crm_config><cluster_property_set id="o"><nvpair id="f" name="stonith-enabled" value="false"/>

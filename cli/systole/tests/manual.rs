@@ -30,7 +30,7 @@ fn checked(program: &str, words: &[&str], file: &Path) -> Output {
 
 #[test]
 #[ignore = "needs groff"]
-fn everything_has_a_manual_page_that_renders_without_warnings() {
+fn all_manual_pages_exist_and_render_without_warnings() {
     let folder = tempfile::tempdir().unwrap();
     systole(&["man", "--all", folder.path().to_str().unwrap()]);
     let others = ["systole.8", "systole-cluster-node-add.8", "ocf_systole_vip.7"];

@@ -89,7 +89,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(100) })]
 
     #[test]
-    fn a_plan_that_is_carried_out_leaves_nothing_to_do(text in random::cluster()) {
+    fn executed_plan_leaves_no_actions(text in random::cluster()) {
         let left = left_to_do(&text);
         prop_assert!(left.is_empty(), "still to do: {left:?}");
     }
@@ -98,7 +98,7 @@ proptest! {
 /// The group is blocked: it is colocated with `r1`, which waits for a stopped clone. Its pseudo-actions are
 /// still planned.
 #[test]
-fn a_plan_may_have_markers_of_a_group_that_cannot_start() {
+fn plan_may_contain_pseudo_actions_of_blocked_group() {
     let cluster = "
         node n0
         node n1

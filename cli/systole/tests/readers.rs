@@ -21,7 +21,7 @@ fn systole(words: &str) -> Command {
 }
 
 #[test]
-fn a_command_whose_reader_goes_away_ends_quietly() {
+fn closed_stdout_exits_quietly() {
     for words in [
         "man",
         "completion bash",
@@ -39,7 +39,7 @@ fn a_command_whose_reader_goes_away_ends_quietly() {
 }
 
 #[test]
-fn a_command_whose_errors_nobody_reads_fails_as_it_would_anyway() {
+fn closed_stderr_preserves_exit_status() {
     for words in ["status", "keygen --out /nonexistent/key", "crm_resource --nonsense", "cibadmin"]
     {
         let read = systole(words).output().unwrap();

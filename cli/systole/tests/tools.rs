@@ -74,7 +74,7 @@ fn replay(transcript: &str, tools: &Path) -> String {
 }
 
 #[test]
-fn tools_and_verbs_do_what_the_transcripts_say() {
+fn tools_and_verbs_match_transcripts() {
     let tools = tools();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     let folders = ["tools", "verbs"].map(|name| fs::read_dir(folder.join(name)).unwrap());

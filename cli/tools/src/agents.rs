@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn native_agents_are_listed_and_others_are_not_invented() {
+    fn lists_native_agents_but_not_nonexistent_ones() {
         assert!(providers().contains(&NATIVE_PROVIDER.to_owned()));
         assert!(ocf("systole").contains(&"vip".to_owned()));
         let agent = |class: &str, provider: Option<&str>, name: &str| Agent {
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_says_nothing_or_is_not_there_is_an_error() {
+    fn missing_agent_or_empty_metadata_is_an_error() {
         assert!(ask(&mut Command::new("/no/such/agent")).is_err());
         let mut echo = Command::new("/bin/sh");
         echo.args(["-c", "echo hello"]);

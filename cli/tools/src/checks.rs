@@ -257,7 +257,7 @@ mod tests {
     const IP: (&str, &str) = ("ip", "10.0.0.1");
 
     #[test]
-    fn what_is_right_is_taken() {
+    fn accepts_valid_configuration() {
         let meta = "<meta_attributes id=\"m\"><nvpair id=\"n\" name=\"target-role\" \
                     value=\"Started\"/></meta_attributes><operations><op id=\"o\" \
                     name=\"monitor\" interval=\"1s\"/></operations>";
@@ -272,14 +272,14 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_is_not_there_is_refused_with_one_that_is() {
+    fn rejects_missing_agent_with_suggestion() {
         refused("ocf:t:nothing", &[], "", "the agent ocf:t:nothing is not installed");
         refused("ocf:t:vpi", &[], "", "did you mean ocf:t:vip?");
         refused("ocf:t:ip=10.0.0.1", &[], "", "is not installed");
     }
 
     #[test]
-    fn parameters_are_checked_against_what_the_agent_says() {
+    fn parameters_are_checked_against_metadata() {
         refused("ocf:t:vip", &[IP, ("cuont", "3")], "", "did you mean 'count'?");
         refused("ocf:t:vip", &[], "", "the parameter 'ip' is required");
         refused("ocf:t:vip", &[IP, ("count", "many")], "", "count=many is not a whole number");
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_supported_is_refused() {
+    fn rejects_unsupported_features() {
         let found = of("<bundle id=\"b\"><rkt image=\"i\"/></bundle>", "");
         assert!(found[0].starts_with("resource b: rkt is not supported"), "{found:?}");
     }
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_wrong_before_does_not_keep_other_changes_from_being_made() {
+    fn existing_problems_do_not_block_other_changes() {
         let wrong = primitive("ocf:t:vip", &[], "");
         let before = cib(&wrong, "");
         let after = cib(&wrong.replace("id=\"r-p\"", "id=\"r-q\""), "");
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_are_asked_each_question_once_and_only_about_changed_resources() {
+    fn agent_queries_are_cached_and_limited_to_changed_resources() {
         let named = |n| primitive("ocf:t:vip", &[IP], "").replace("id=\"r", &format!("id=\"r{n}"));
         let many: String = (0..50).map(named).collect();
         let calls = |before: &Doc, after: &Doc| {

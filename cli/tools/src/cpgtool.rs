@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_listed_in_the_forms_that_scripts_know() {
+    fn group_listing_uses_compatible_formats() {
         let lines = [
             "Group Name\t       PID\t   Node ID",
             r"a\\b",

@@ -403,7 +403,7 @@ mod tests {
     use crate::args::Given;
 
     #[test]
-    fn the_logs_are_those_that_the_configuration_names() {
+    fn collects_configured_logs() {
         let logs = |defaults: &str, ring| {
             let mut environment = Environment::default();
             environment.read(defaults);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_large_log_is_read_and_says_what_is_left_out() {
+    fn large_log_is_truncated_with_notice() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("log");
         std::fs::write(&path, "first line\nsecond line\nthird line\n").expect("it is written");
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_taken_out() {
+    fn secrets_are_redacted() {
         let given = Given::default();
         let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).expect("it is one");
         let now = SystemTime::now();

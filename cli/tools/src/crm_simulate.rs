@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transition_stops_at_what_is_to_fail() {
+    fn transition_stops_at_injected_failure() {
         let (code, text) = simulate(&["--op-fail", "r_start_0@a=1"]);
         assert_eq!(code, 0);
         assert!(text.contains("failed with rc=1\n"), "{text}");
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused() {
+    fn rejects_unusable_input() {
         let (code, text) = simulate(&["-S", "-t", "no time"]);
         assert_eq!((code, text.as_str()), (64, ""));
         let (code, text) = simulate(&["-i", "r_start_0@a=1", "-g", "t", "-q", "0"]);

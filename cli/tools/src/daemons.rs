@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_runs_alone_only_if_that_is_asked_for() {
+    fn daemon_runs_stand_alone_only_on_request() {
         let alone = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             alone(&words[0], &words[1..]).map(|alone| alone.log)
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_daemon_of_a_remote_node_starts_unless_it_is_only_asked_something() {
+    fn remote_daemon_starts_except_for_queries() {
         let remote = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             super::remote(&words[0], &words[1..]).map(|remote| remote.port)
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_start_as_programs_expect() {
+    fn version_output_has_compatible_prefix() {
         let text = version_text("crm_mon").expect("the field's tool");
         assert!(text.starts_with("Pacemaker 3."), "{text}");
     }

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_is_requested_unless_the_cluster_sees_to_it() {
+    fn requests_fence_unless_cluster_handles_it() {
         let step = |seen: &Info, history: &[(Record, u64)], idle_s| {
             LOSS.step(seen, history, idle_s).unwrap()
         };
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_dlm_controld_says_is_understood_and_nothing_else() {
+    fn accepts_only_valid_dlm_controld_input() {
         assert_eq!(Loss::read("node=2\nfail_time=100\n").unwrap(), LOSS);
         for text in
             ["", "node=2\n", "node=x\nfail_time=100\n", "action=on\nnode=2\nfail_time=100\n"]

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_made_once_and_for_its_owner_alone() {
+    fn key_is_created_once_and_owner_only() {
         let path = std::env::temp_dir().join(format!("keygen-{}", std::process::id()));
         let name = path.to_str().unwrap();
         keygen(&["-l", "-s", "1024", "-k", name]).unwrap();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_are_none_make_nothing() {
+    fn rejects_invalid_key_size() {
         for size in ["127", "4097", "x"] {
             assert!(keygen(&["-s", size, "-k", "/nowhere/key"]).unwrap_err().contains("size"));
         }

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replacement_warns_only_of_settings_that_were_not_there_before() {
+    fn replacement_warns_only_about_new_settings() {
         let config = |more: &str| {
             format!(
                 "<configuration><crm_config><cluster_property_set id='cib-bootstrap-options'>\

@@ -52,7 +52,7 @@ fn read(folder: &Path, into: &mut BTreeMap<String, Source>, prefix: &str) {
 }
 
 #[test]
-fn every_option_is_read_by_its_tool_or_says_why_it_changes_nothing() {
+fn every_option_is_read_or_documented_as_ineffective() {
     let mut sources = BTreeMap::new();
     read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut sources, "");
     let shared: Vec<&str> =

@@ -91,7 +91,7 @@ mod tests {
         </actions></resource-agent>";
 
     #[test]
-    fn an_agent_is_described_for_people() {
+    fn formats_agent_description() {
         let described = described(&named("ocf:t:x").unwrap(), META).unwrap();
         assert_eq!(
             text(&described),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_broken_between_words() {
+    fn long_text_is_word_wrapped() {
         let mut out = String::new();
         wrap(&mut out, 4, &"word ".repeat(40));
         assert!(out.lines().count() > 1);

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn corosync_qdevice_may_run_only_if_the_witness_is_left_to_it() {
+    fn corosync_qdevice_may_run_only_if_it_handles_the_witness() {
         let running = || Facts { others: vec!["corosync-qdevice".to_owned()], ..fine() };
         assert!(only(running()).1.contains("corosync-qdevice is running"));
         assert_eq!(examine(&Facts { has_external_device: true, ..running() }), []);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_to_be_one_that_others_reach() {
+    fn address_must_be_reachable_by_peers() {
         let of = |link: Link| only(Facts { links: vec![link], ..fine() }).1;
         assert!(of(on("127.0.1.1")).contains("means this host only"));
         assert!(of(Link { ips: vec![], ..on("::1") }).contains("has no address"));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn what_prevents_a_node_from_working_comes_first() {
+    fn errors_are_listed_first() {
         let silent = vec![("bmc".to_owned(), "timeout".to_owned())];
         let found = examine(&Facts { clock: Some(false), silent, ..fine() });
         let severities: Vec<Severity> = found.iter().map(|finding| finding.severity).collect();
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn little_space_is_a_warning_and_none_an_error() {
+    fn low_disk_space_warns_and_full_disk_fails() {
         let with = |free| only(Facts { space: vec![("/var", free)], ..fine() }).0;
         assert_eq!((with(SPACE_MIN), with(SPACE_MIN - 1)), (Severity::Warning, Severity::Error));
     }
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_of_the_release_before_is_named() {
+    fn reports_daemon_of_previous_release() {
         let (severity, what) = only(Facts { running: Some("0.0.9".to_owned()), ..fine() });
         assert_eq!(severity, Severity::Warning);
         assert!(what.ends_with("release 0.0.9"), "{what}");

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suspects_and_failed_links_are_named() {
+    fn lists_suspects_and_failed_links() {
         let node = |id: u32| serde_json::from_value(id.into()).unwrap();
         let link = |link, up| LinkHealth {
             link,

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_details_say_whether_a_setting_is_in_force() {
+    fn details_show_whether_a_setting_is_effective() {
         let of = |name: &str| details(&find(name)[0]);
         let text = of("cluster-ipc-limit");
         assert!(text.starts_with("cluster-ipc-limit (cluster option)\n"), "{text}");

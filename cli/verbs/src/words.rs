@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_have_their_lines_and_words_lose_their_quotes() {
+    fn tracks_line_numbers_and_removes_quotes() {
         let found = script("# first\npcs a 'b c' \\\n  d=\"e f\"\n\nx y; z 'open\n");
         let plain: Vec<(usize, String)> =
             found.commands.iter().map(|c| (c.line, c.words.join("|"))).collect();

@@ -144,7 +144,7 @@ mod tests {
     use crate::change;
 
     #[test]
-    fn an_instance_is_kept_off_its_node_for_a_limited_time() {
+    fn instance_ban_expires() {
         let cib = Doc::parse(
             "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
              <configuration><crm_config/><nodes><node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/>\

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_agent_writes_is_marked_once() {
+    fn agent_writes_are_marked_once() {
         let mut cib = Doc::parse(CIB).unwrap();
         assert!(write(&mut cib, "db", &set("fresh")));
         assert!(!write(&mut cib, "db", &set("fresh")));

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_is_named_step_by_step() {
+    fn cycle_is_reported_step_by_step() {
         let found = of(&(order("a", "b", "") + &order("b", "a", "")));
         assert_eq!(found.len(), 1);
         assert!(found[0].ends_with(": start a, then start b, then start a"), "{found:?}");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_and_sets_are_orders_too() {
+    fn groups_and_sets_imply_ordering() {
         assert_eq!(of(&order("n", "m", "")).len(), 1, "the group starts m first");
         assert_eq!(of(&(order("g", "a", "") + &order("a", "m", ""))).len(), 1);
         let set = "<rsc_order id=\"s\"><resource_set id=\"1\"><resource_ref id=\"a\"/>\
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_met_is_not_a_loop() {
+    fn satisfiable_orders_are_not_a_cycle() {
         assert_eq!(of(&(order("a", "b", "") + &order("b", "a", "kind=\"Optional\""))), [""; 0]);
         let stop = order("b", "a", "first-action=\"stop\"");
         assert_eq!(of(&(order("a", "b", "") + &stop)), [""; 0]);

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_is_told_of_results_and_on_request_of_fencing() {
+    fn notifies_of_results_and_optionally_of_fencing() {
         let start = "node=n1 rsc=r task=start rc=0 target_rc=0 status=0 desc=OK";
         check(operation("start", 0), false, Some(start));
         check(operation("monitor", 7), false, None);

@@ -356,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_has_the_exit_status_of_an_agent() {
+    fn service_exit_status_maps_to_ocf() {
         let status = |class: &str, action: &str, codes: [i32; 4]| {
             let service = Service::of(class, "web").unwrap();
             codes.map(|code| service.status(action, code))

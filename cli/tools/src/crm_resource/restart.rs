@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_named_is_restarted() {
+    fn restarts_only_the_named_resource() {
         assert_eq!(target("front", None), "front None front");
         assert_eq!(target("front", Some(0)), "front None front");
         assert_eq!(target("shop", None), "shop None disk,front");

@@ -304,7 +304,7 @@ mod tests {
     use super::Spec;
 
     #[test]
-    fn results_are_read_in_parts() {
+    fn parses_injected_results() {
         let (resource, operation, node) = ("my_ip", "monitor", "node-a");
         let spec = Spec { resource, operation, interval_ms: 10_000, node, rc: 1 };
         assert_eq!(Spec::parse("my_ip_monitor_10000@node-a=1"), Ok(spec));

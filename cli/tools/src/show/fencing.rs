@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_of_each_kind_is_shown_and_whether_a_failure_is_over() {
+    fn shows_latest_per_kind_and_later_success() {
         let failed = || State::Failed("no answer".into());
         let events = vec![
             record("reboot", failed(), 1),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_xml_has_only_the_sections_that_are_wanted() {
+    fn xml_has_only_requested_sections() {
         let events = vec![
             record("reboot", State::Failed("no answer".into()), 1),
             record("reboot", State::Done, 2),

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_is_read_again() {
+    fn new_file_parses_back() {
         let text = new_file("demo", &nodes(&["a=10.0.0.1,10.1.0.1", "b=10.0.0.2,10.1.0.2"]));
         let config = parse_named("test", &text.unwrap()).unwrap();
         assert_eq!(config.totem.cluster_name, "demo");
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_come_and_go_and_the_rest_stays() {
+    fn node_changes_preserve_rest_of_file() {
         let two = new_file("demo", &nodes(&["a=10.0.0.1", "b=10.0.0.2"])).unwrap();
         let two = format!("# ours\n{two}");
         let config = |text: &str| parse_named("test", text).unwrap();
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn links_come_and_go_and_the_rest_stays() {
+    fn link_changes_preserve_rest_of_file() {
         let one = new_file("demo", &nodes(&["a=10.0.0.1", "b=10.0.0.2"])).unwrap();
         let config = |text: &str| parse_named("test", text).unwrap();
         let add = |words: &[&str]| with_link(&one, &config(&one), &nodes(words));
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn no_value_can_become_a_setting_or_an_option_of_ssh() {
+    fn values_cannot_inject_settings_or_ssh_options() {
         let nodes = ["a=192.0.2.1".parse().unwrap()];
         for name in ["shop\ntoken: 1", "shop\r", "a\x1bb", "a\u{85}b", "shop {", " shop"] {
             assert!(new_file(name, &nodes).is_err(), "{name:?}");

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_pcs_lead_to_the_sections_of_the_file() {
+    fn pcs_arguments_map_to_config_sections() {
         let told = |text: &str| -> Vec<String> {
             let options = options(&words(text)).unwrap();
             options.iter().map(|o| format!("{}.{}={}", o.section, o.name, o.value)).collect()
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_comes_changes_and_goes_and_the_rest_of_the_file_stays() {
+    fn witness_changes_preserve_rest_of_file() {
         let nodes = ["a=10.0.0.1", "b=10.0.0.2"].map(|word| word.parse::<conf::NewNode>().unwrap());
         let before = format!("# ours\n{}", conf::new_file("demo", &nodes).unwrap());
         let config = |text: &str| membership_conf::parse_named("test", text).unwrap();

@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_is_given_in_one_word_with_its_nodes() {
+    fn parses_device_and_nodes_from_one_argument() {
         let device: Device = "a fence_ipmilan ip=10.0.0.1 'password=a b'".parse().unwrap();
         assert_eq!(device.id(), "fence-a");
         assert_eq!(device.words(), ["ip=10.0.0.1", "password=a b", "pcmk_host_list=a"]);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_is_there_gets_corrected_parameters() {
+    fn existing_device_is_updated() {
         let text = "<cib><configuration><resources/></configuration></cib>";
         let mut cib = Doc::parse(text).unwrap();
         for password in ["wrong", "right"] {
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_nodes_apart_is_not_offered_for_the_next_one() {
+    fn node_specific_answers_are_not_reused() {
         let answers =
             [("username", "root"), ("ip", "10.0.0.1"), ("more", "uuid=7 pcmk_host_list=a")];
         let mut answers = answers.map(|(key, answer)| (key.to_owned(), answer.to_owned())).into();
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_an_agent_needs_is_asked_for() {
+    fn prompts_only_for_needed_parameters() {
         let text = "<?xml version=\"1.0\"?><resource-agent><parameters>\
             <parameter name=\"action\" required=\"1\"/>\
             <parameter name=\"ip\" required=\"1\" obsoletes=\"ipaddr\"/>\

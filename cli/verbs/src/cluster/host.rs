@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_known_by_its_name_and_then_by_its_addresses() {
+    fn host_matches_by_name_then_by_address() {
         let node = |id: u32, name: &str| {
             format!("node {{\n nodeid: {id}\n name: {name}\n ring0_addr: 192.0.2.{id}\n}}\n")
         };

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_the_token_gets_what_the_member_sends() {
+    fn valid_token_receives_the_grant() {
         let invitation = open();
         let token: Token = format!(" {}\n", invitation.token).parse().unwrap();
         let large = "x".repeat(200_000);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_token_gets_nothing_and_harms_nobody() {
+    fn wrong_token_is_rejected_without_side_effects() {
         let invitation = open();
         let mut wrong = invitation.token.clone();
         wrong.secret[0] ^= 1;
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_strangers_do_not_keep_a_node_out() {
+    fn idle_unauthenticated_peers_do_not_block_a_join() {
         let [one, other]: [IpAddr; 2] = ["192.0.2.1", "192.0.2.2"].map(|ip| ip.parse().unwrap());
         let strangers = Strangers::default();
         assert_eq!([one, one, one, other].map(|ip| strangers.admit(ip)), [true, true, false, true]);
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_cannot_prolong_the_handshake_byte_by_byte() {
+    fn trickled_bytes_do_not_extend_handshake_deadline() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let mut stream = Limited::new(listener.accept().unwrap().0, PROOF_TIME).unwrap();
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_good_for_one_node_unless_it_is_for_a_new_cluster() {
+    fn token_is_single_use_except_for_cluster_setup() {
         for (expected, good_for) in [(Guests::One, 1), (Guests::Many, 2)] {
             let invitation = Invitation::open("127.0.0.1:0".parse().unwrap(), expected).unwrap();
             let mut came = 0;
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invitation_that_is_over_accepts_nobody() {
+    fn closed_invitation_rejects_connections() {
         let invitation = open();
         let token = invitation.token.clone();
         drop(invitation);

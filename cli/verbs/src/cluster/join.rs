@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_brings_neither_the_cib_nor_the_key_of_another_cluster() {
+    fn join_does_not_reuse_cib_or_key_of_another_cluster() {
         let root = std::env::temp_dir().join(format!("systole-join-{}", std::process::id()));
         let (file, cib) = (root.join("corosync.conf"), root.join("cib"));
         fs::create_dir_all(&cib).unwrap();

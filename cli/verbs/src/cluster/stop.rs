@@ -139,19 +139,19 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_answers_nothing_else_can_be_stopped() {
+    fn stops_daemon_that_only_answers_shutdown() {
         stop(0, true).unwrap();
     }
 
     #[test]
-    fn a_daemon_that_keeps_running_is_a_timeout() {
+    fn times_out_if_daemon_keeps_running() {
         let error = stop(0, false).unwrap_err();
         let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
         assert_eq!(code, Some(exit::TIMEOUT), "{error}");
     }
 
     #[test]
-    fn a_process_has_stopped_before_its_parent_collects_it() {
+    fn zombie_counts_as_stopped() {
         let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let pid = Pid::from_raw(child.id().try_into().unwrap());
         assert!(Daemon::Process(pid).is_running());

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_says_what_has_changed_in_the_cib() {
+    fn event_describes_cib_change() {
         let element = |change: &str, path: &str| ElementChange {
             change: change.to_owned(),
             path: path.to_owned(),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_is_told_in_sentences() {
+    fn formats_failover_events() {
         let name = str::to_owned;
         let operation = |action: &str, code, reason: &str| EventKind::Operation {
             node: name("n1"),

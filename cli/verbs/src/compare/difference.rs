@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_one_plan_has_comes_with_systoles_reason() {
+    fn difference_includes_systoles_reason() {
         let elsewhere = r#"<rsc_op operation="start" operation_key="r_start_0" on_node="b">
             <primitive id="r"/></rsc_op>"#;
         let fence =
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_monitor_is_not_a_monitor() {
+    fn monitor_cancellation_differs_from_monitor() {
         let cancel = r#"<rsc_op operation="cancel" operation_key="r_monitor_0" on_node="a"/>"#;
         let found = differences(&plan(), &graph(&[START, cancel]));
         let actions: Vec<&str> = found.iter().map(|difference| &*difference.action).collect();

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_a_line() {
+    fn formats_entry_as_one_line() {
         let change = Change {
             id: "0.4".into(),
             user: "ann".into(),

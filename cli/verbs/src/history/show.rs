@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_tells_what_it_has_found_and_only_a_failure_is_called_one() {
+    fn probe_result_is_not_shown_as_failure() {
         let line = |interval_ms, code| {
             let action = Action {
                 node: "n2".to_owned(),
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_from_before_the_transition_has_a_time_before_it() {
+    fn fence_before_transition_has_negative_offset() {
         let fence = Action {
             at_ms: 9_950,
             node: "n3".to_owned(),

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_read_is_listed() {
+    fn lists_unused_nodes() {
         let root = read("a: {b: 1, c: 2, x-d: 3}\ne: [4, {f: 5}]\ng: text\nh: 6\n").unwrap();
         root.get("a").unwrap().get("b").unwrap().text();
         root.get("e").unwrap().items().iter().for_each(|item| _ = item.text());
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_count_with_their_bytes_and_their_depth() {
+    fn aliases_count_towards_size_and_depth_limits() {
         let text = format!("a: &a {}\nb: [{}x]", "x".repeat(1 << 20), "*a,".repeat(20_000));
         assert!(read(&text).unwrap_err().to_string().contains("too large"));
         let chain: String = (1..99).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1)).collect();
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_have_lines_and_maps_can_be_merged() {
+    fn nodes_have_line_numbers_and_maps_merge() {
         let text = "x: &x\n  a: 1\n  b: ~\ny:\n  <<: *x\n  a: 2\nz: [1, 'two']\n";
         let root = read(text).unwrap();
         let y = root.get("y").unwrap();
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn brackets_may_end_where_their_key_begins() {
+    fn accepts_under_indented_closing_brackets() {
         let root = read("a:\n  b: [\n    'x',\n  ]\n  c: {\nd: 1,\nf: 3\n}\ne: 2\n").unwrap();
         let a = root.get("a").unwrap();
         assert_eq!(a.get("b").unwrap().items().len(), 1);
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn only_words_without_quotes_mean_something() {
+    fn only_unquoted_scalars_are_interpreted() {
         let root = read("a: ['null', ~, NULL, '', True, 'no']\nb:\n").unwrap();
         let items = root.get("a").unwrap().items();
         let nothing: Vec<bool> = items.iter().map(|item| item.value == Value::Nothing).collect();

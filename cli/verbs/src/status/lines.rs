@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_told_how_long_resources_have_run_and_how_long_ago_they_failed() {
+    fn shows_resource_uptime_and_failure_age() {
         let resource = json!({
             "id": "vip", "agent": "ocf:systole:vip", "state": "Started", "nodes": ["a"], "since_s": 2800,
             "notes": ["not managed"], "members": []

@@ -102,7 +102,7 @@ fn picture(screen: &Screen) -> String {
 }
 
 #[test]
-fn keys_lead_to_the_screens_in_the_files() {
+fn screens_match_snapshots() {
     let mut wrong = String::new();
     for entry in fs::read_dir(folder()).unwrap() {
         let path = entry.unwrap().path();
@@ -129,7 +129,7 @@ fn keys_lead_to_the_screens_in_the_files() {
 }
 
 #[test]
-fn there_are_colours_unless_they_are_not_wanted() {
+fn colours_are_used_unless_disabled() {
     let mut user = User::new();
     let has_colours = |screen: &Screen| {
         let buffer = drawn(screen);
@@ -141,7 +141,7 @@ fn there_are_colours_unless_they_are_not_wanted() {
 }
 
 #[test]
-fn it_can_be_drawn_in_any_size() {
+fn renders_at_any_size() {
     let mut user = User::new();
     for keys in ["Esc", "lost", "?", "Esc m", "End c"] {
         keys.split(' ').for_each(|word| user.follow(word));
@@ -153,7 +153,7 @@ fn it_can_be_drawn_in_any_size() {
 }
 
 #[test]
-fn an_answer_does_not_take_the_keys_of_somebody_who_types() {
+fn response_does_not_steal_focus_while_typing() {
     let mut user = User::new();
     user.screen.on_key(KeyCode::Char('/').into());
     "vip".chars().for_each(|letter| user.press(KeyCode::Char(letter)));
@@ -171,7 +171,7 @@ fn an_answer_does_not_take_the_keys_of_somebody_who_types() {
 }
 
 #[test]
-fn nothing_is_done_to_another_configuration_than_the_one_that_was_looked_at() {
+fn action_is_rejected_if_configuration_changed_since_preview() {
     let mut user = User::new();
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
     let other = cli_operator::order::Order::Standby { node: "beta".to_owned(), on: true };
@@ -184,7 +184,7 @@ fn nothing_is_done_to_another_configuration_than_the_one_that_was_looked_at() {
 }
 
 #[test]
-fn lines_are_broken_between_words() {
+fn lines_are_word_wrapped() {
     assert_eq!(wrapped("  one two three", 9), ["  one two", "    three"]);
     assert_eq!(wrapped("extraordinary", 5), ["extra", "  ord", "  ina", "  ry"]);
     assert_eq!(wrapped("", 5), [""]);

@@ -92,7 +92,7 @@ fn services_become_bundles_on_one_node() {
 }
 
 #[test]
-fn values_arrive_as_compose_has_them() {
+fn values_match_compose_semantics() {
     let file = std::env::temp_dir().join(format!("systole-compose-{}.env", std::process::id()));
     std::fs::write(&file, "QUOTED=\"a b\"\nPLAIN=c # d\n").unwrap();
     let text = format!(
@@ -115,7 +115,7 @@ fn values_arrive_as_compose_has_them() {
 }
 
 #[test]
-fn what_is_different_in_a_cluster_is_said() {
+fn warns_about_differences_from_compose() {
     let found = found(
         "include: [more.yaml]
 services:
@@ -157,7 +157,7 @@ volumes:
 }
 
 #[test]
-fn commands_arrive_with_their_blanks_and_entrypoints_with_their_arguments() {
+fn preserves_command_spaces_and_entrypoint_arguments() {
     let found = found(
         "services:
   a: {image: x, command: sh -ec 'one && two'}

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_filled_in_as_compose_does() {
+    fn interpolation_matches_compose() {
         let mut notes = Vec::new();
         for (text, expected) in [
             ("$A-${A}$$A$${A}", "1-1$A${A}"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_compose_refuses_is_refused() {
+    fn rejects_the_same_input_as_compose() {
         let deep = "${B:-".repeat(50_000) + &"}".repeat(50_000);
         for (text, reason) in [
             (

@@ -103,7 +103,7 @@ fn options_are_merged() {
 }
 
 #[test]
-fn a_definition_replaces_the_clusters_in_its_place() {
+fn definition_replaces_existing_one_in_place() {
     let imported = in_cluster("primitive files Dummy\nprimitive db Dummy params port=1");
     imported.warns(&[(2, "removes what the cluster has for it: password")]).has(&["name='port'"]);
     assert_eq!(imported.members(Some("shop")), ["files", "db"]);
@@ -115,7 +115,7 @@ fn a_definition_replaces_the_clusters_in_its_place() {
 }
 
 #[test]
-fn nothing_else_of_the_cluster_is_deleted() {
+fn unrelated_objects_are_not_deleted() {
     let imported =
         in_cluster("primitive shop Dummy\ngroup other db\nclone home solo\ngroup shop shop");
     imported.warns(&[
@@ -157,7 +157,7 @@ fn commands_are_applied_in_their_order() {
 }
 
 #[test]
-fn a_hidden_password_is_that_of_the_cluster_or_left_out() {
+fn masked_password_is_restored_or_omitted() {
     let text = "primitive db stonith:fence_x params ip=a password=\"******\" plug=\"*\"\n";
     in_cluster(text).warns(&[]).has(&["value='geheim'"]);
     let imported = alone(text);
@@ -170,7 +170,7 @@ fn a_hidden_password_is_that_of_the_cluster_or_left_out() {
 }
 
 #[test]
-fn what_is_left_out_is_named_with_its_line() {
+fn skipped_input_is_reported_with_line_number() {
     alone(
         "primitive a Dummy params x=\"1\n\ngroup g x\nacl_target ann look\nprimitive b Dummy params $x:state=1\n\
          location m vip rule $id-ref=r\norder o ( a b\n",

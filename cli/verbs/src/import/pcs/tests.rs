@@ -132,7 +132,7 @@ fn resources_join_the_groups_of_the_cluster() {
 }
 
 #[test]
-fn nothing_of_the_cluster_is_deleted() {
+fn existing_objects_are_not_deleted() {
     let imported = in_cluster(
         "pcs resource create db ocf:x:z\npcs resource create home ocf:x:y\n\
          pcs resource group add other files db\npcs resource delete solo\n\
@@ -149,7 +149,7 @@ fn nothing_of_the_cluster_is_deleted() {
 }
 
 #[test]
-fn repeated_commands_mean_what_they_mean_in_pcs() {
+fn repeated_commands_behave_as_in_pcs() {
     in_cluster(
         "pcs resource defaults migration-threshold=2\npcs resource defaults update migration-threshold=3\n\
          pcs property set a=1 b=1\npcs property set a=2\npcs property unset b c\n\
@@ -192,7 +192,7 @@ fn pasted_commands_are_repaired_with_a_warning() {
 }
 
 #[test]
-fn a_command_is_left_out_as_a_whole() {
+fn invalid_command_is_skipped_entirely() {
     alone(
         "\npcs acl role create x\nrm x\npcs resource create v ocf:x:y ip=$VIP\n\
          pcs resource create w ocf:x:y --group g --before missing\n\

@@ -57,7 +57,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn the_text_becomes_the_cib_that_it_is_about() {
+fn pcs_output_reproduces_its_cib() {
     let mut wanted = Doc::parse(&file("shop.xml")).unwrap();
     // The cluster has its own nodes.
     let nodes = wanted.root().descendants().filter(|node| node.name() == "node").map(Node::id);
@@ -94,7 +94,7 @@ fn the_text_becomes_the_cib_that_it_is_about() {
 }
 
 #[test]
-fn forms_that_only_old_versions_have_are_read() {
+fn parses_legacy_formats() {
     gives(
         "Resources:\n Resource: a (class=systemd type=x)\n\
          Location Constraints:\n  Resource: a\n    Enabled on: n (score:7) (role: Started) (id:l)\n\
@@ -111,7 +111,7 @@ fn forms_that_only_old_versions_have_are_read() {
 }
 
 #[test]
-fn parts_of_the_text_are_enough() {
+fn accepts_partial_output() {
     gives(
         "Resource: a (class=ocf provider=heartbeat type=Dummy)\n  Utilization: a-utilization\n    cpu=2\n",
         &["<utilization id=\"a-utilization\"><nvpair id=\"a-utilization-cpu\""],
@@ -144,7 +144,7 @@ fn each_rule_gets_a_constraint() {
 }
 
 #[test]
-fn quotation_marks_are_those_of_pcs() {
+fn quoting_matches_pcs() {
     let resource = "Resource: a (class=ocf provider=heartbeat type=Dummy)\n";
     gives(
         &format!(
@@ -164,7 +164,7 @@ fn quotation_marks_are_those_of_pcs() {
 }
 
 #[test]
-fn what_pcs_shows_wrongly_is_named() {
+fn reports_incorrect_pcs_output() {
     let sets = "Order Set Constraints:\n  Set Constraint: o\n    Resource Set: s\n      Resources: 'a', 'b'\n";
     let (_, notes) = xml(sets);
     assert!(notes[0].starts_with("line 3: check the order of a b"), "{notes:?}");
@@ -182,7 +182,7 @@ fn what_pcs_shows_wrongly_is_named() {
 }
 
 #[test]
-fn what_cannot_be_taken_over_is_named_with_its_line() {
+fn unsupported_input_is_reported_with_line_number() {
     let group = "Resources:\n  Group: g\n    Resource: a (class=systemd type=x)\n    Resource: b (template=t)\n";
     let note = refused(group);
     assert_eq!(note, "line 2: 'Group: g …' is left out: line 4: it has no agent");
