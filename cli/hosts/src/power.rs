@@ -7,9 +7,9 @@ use fence_agents_ipmi::{ChassisControl, PowerControl, PowerError};
 
 use crate::inner::Inner;
 
-/// How long the host stays off during a power cycle.
+/// Off time during a power cycle.
 const CYCLE_PAUSE: Duration = Duration::from_secs(1);
-/// How long a soft shutdown waits for the processes of the host.
+/// Grace period for the host's processes in a soft shutdown.
 const SOFT_WAIT: Duration = Duration::from_secs(20);
 
 /// The power switch of a host, as its BMC uses it.
@@ -62,7 +62,7 @@ fn in_background(work: impl FnOnce() + Send + 'static) -> Result<(), PowerError>
     started.map(drop).map_err(|_| PowerError::Failed)
 }
 
-/// Asks all processes of the host to end, and cuts the power when they have or the time is up.
+/// Asks all processes of the host to exit, and cuts the power when they have, or on timeout.
 fn soft_shutdown(hosts: &Weak<Inner>, at: usize, by: &str) {
     let deadline = Instant::now() + SOFT_WAIT;
     let Some(first) = hosts.upgrade() else { return };

@@ -1,4 +1,4 @@
-//! Commands whose reader goes away, as `head` does.
+//! Commands whose reader closes the pipe early, as `head` does.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 
-/// Standard output or error that nobody reads any more.
+/// A pipe whose read end is closed.
 fn closed() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
@@ -21,7 +21,7 @@ fn systole(words: &str) -> Command {
 }
 
 #[test]
-fn a_command_whose_reader_goes_away_ends_quietly() {
+fn closed_stdout_exits_quietly() {
     for words in [
         "man",
         "completion bash",
@@ -39,7 +39,7 @@ fn a_command_whose_reader_goes_away_ends_quietly() {
 }
 
 #[test]
-fn a_command_whose_errors_nobody_reads_fails_as_it_would_anyway() {
+fn closed_stderr_preserves_exit_status() {
     for words in ["status", "keygen --out /nonexistent/key", "crm_resource --nonsense", "cibadmin"]
     {
         let read = systole(words).output().unwrap();

@@ -64,7 +64,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("quiet", 'Q', "Print only what was requested"),
 ];
 
-/// What all steps share.
+/// State shared by all steps.
 struct Session<'a> {
     given: &'a Given,
     out: &'a mut Out,
@@ -92,8 +92,7 @@ fn write_file(path: &str, text: &str) -> Result<(), ToolError> {
         .map_err(|e| ToolError::new(exit::CANTCREAT, format!("Couldn't write {path}: {e}")))
 }
 
-/// Leaks values that are no longer needed: freeing a large structure takes longer than the end of
-/// the process.
+/// Leaks values that are no longer needed: freeing a large structure is slower than exiting.
 fn left_over<T>(done: T) {
     std::mem::forget(done);
 }
@@ -451,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transition_stops_at_what_is_to_fail() {
+    fn transition_stops_at_injected_failure() {
         let (code, text) = simulate(&["--op-fail", "r_start_0@a=1"]);
         assert_eq!(code, 0);
         assert!(text.contains("failed with rc=1\n"), "{text}");
@@ -462,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused() {
+    fn rejects_unusable_input() {
         let (code, text) = simulate(&["-S", "-t", "no time"]);
         assert_eq!((code, text.as_str()), (64, ""));
         let (code, text) = simulate(&["-i", "r_start_0@a=1", "-g", "t", "-q", "0"]);

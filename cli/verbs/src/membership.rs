@@ -1,4 +1,4 @@
-//! `systole membership`: how well the nodes hear each other.
+//! `systole membership`: connectivity between the nodes.
 
 use cli_operator::status::VOTES_ONLY;
 use cli_operator::{absence, time};
@@ -7,7 +7,7 @@ use crm_api::{LinkHealth, Membership, PeerHealth};
 use crate::print_json;
 use crate::session::Session;
 
-/// How many absences are shown; JSON has all that the cluster remembers.
+/// Number of outages shown; JSON output includes all recorded ones.
 const ABSENCES: usize = 10;
 
 /// Shows members, suspects, links and quorum as the local node sees them.
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suspects_and_failed_links_are_named() {
+    fn lists_suspects_and_failed_links() {
         let node = |id: u32| serde_json::from_value(id.into()).unwrap();
         let link = |link, up| LinkHealth {
             link,

@@ -1,5 +1,5 @@
-//! `tests/pcs` has a CIB, and what `pcs -f shop.xml --corosync_conf FILE config` prints about it. These texts are
-//! named after the version of pcs; `narrow` is for a terminal with 80 columns.
+//! `tests/pcs` contains a CIB and the corresponding output of `pcs -f shop.xml --corosync_conf FILE config`.
+//! The files are named after the pcs version; `narrow` is for an 80-column terminal.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn file(name: &str) -> String {
     fs::read_to_string(folder.join(name)).unwrap()
 }
 
-/// An element with all attributes and children, a line each. Their order counts only where it means something.
+/// Flattens an element to one line per attribute and child. Order is kept only where significant.
 fn lines(node: Node<'_>) -> Vec<String> {
     let mut attributes: Vec<String> = node.attrs().map(|(n, v)| format!("{n}={v}")).collect();
     attributes.sort();
@@ -31,7 +31,7 @@ fn lines(node: Node<'_>) -> Vec<String> {
     [format!("{} {}", node.name(), attributes.join(" "))].into_iter().chain(inner).collect()
 }
 
-/// What the text becomes as XML, and the notes about it.
+/// Imports the text; returns the XML and the warnings.
 fn xml(text: &str) -> (String, Vec<String>) {
     let found = read(text).unwrap();
     (found.with_properties().unwrap().root().to_xml(Style::Compact), found.notes)
@@ -46,7 +46,7 @@ fn gives(text: &str, parts: &[&str]) {
     }
 }
 
-/// What is said about a text of which nothing can be taken over.
+/// The error for a text from which nothing can be imported.
 #[track_caller]
 fn refused(text: &str) -> String {
     let (xml, notes) = xml(text);
@@ -57,7 +57,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn the_text_becomes_the_cib_that_it_is_about() {
+fn pcs_output_reproduces_its_cib() {
     let mut wanted = Doc::parse(&file("shop.xml")).unwrap();
     // The cluster has its own nodes.
     let nodes = wanted.root().descendants().filter(|node| node.name() == "node").map(Node::id);
@@ -87,14 +87,14 @@ fn the_text_becomes_the_cib_that_it_is_about() {
             ),
             "{quorum:?}"
         );
-        // Where pcs breaks a line, there may have been more than one blank.
+        // A line wrap may have replaced more than one space.
         let broken = if version.ends_with("narrow") { 2 } else { 0 };
         assert_eq!(others.len(), broken, "{others:?}");
     }
 }
 
 #[test]
-fn forms_that_only_old_versions_have_are_read() {
+fn parses_legacy_formats() {
     gives(
         "Resources:\n Resource: a (class=systemd type=x)\n\
          Location Constraints:\n  Resource: a\n    Enabled on: n (score:7) (role: Started) (id:l)\n\
@@ -111,7 +111,7 @@ fn forms_that_only_old_versions_have_are_read() {
 }
 
 #[test]
-fn parts_of_the_text_are_enough() {
+fn accepts_partial_output() {
     gives(
         "Resource: a (class=ocf provider=heartbeat type=Dummy)\n  Utilization: a-utilization\n    cpu=2\n",
         &["<utilization id=\"a-utilization\"><nvpair id=\"a-utilization-cpu\""],
@@ -144,7 +144,7 @@ fn each_rule_gets_a_constraint() {
 }
 
 #[test]
-fn quotation_marks_are_those_of_pcs() {
+fn quoting_matches_pcs() {
     let resource = "Resource: a (class=ocf provider=heartbeat type=Dummy)\n";
     gives(
         &format!(
@@ -164,7 +164,7 @@ fn quotation_marks_are_those_of_pcs() {
 }
 
 #[test]
-fn what_pcs_shows_wrongly_is_named() {
+fn reports_incorrect_pcs_output() {
     let sets = "Order Set Constraints:\n  Set Constraint: o\n    Resource Set: s\n      Resources: 'a', 'b'\n";
     let (_, notes) = xml(sets);
     assert!(notes[0].starts_with("line 3: check the order of a b"), "{notes:?}");
@@ -182,7 +182,7 @@ fn what_pcs_shows_wrongly_is_named() {
 }
 
 #[test]
-fn what_cannot_be_taken_over_is_named_with_its_line() {
+fn unsupported_input_is_reported_with_line_number() {
     let group = "Resources:\n  Group: g\n    Resource: a (class=systemd type=x)\n    Resource: b (template=t)\n";
     let note = refused(group);
     assert_eq!(note, "line 2: 'Group: g …' is left out: line 4: it has no agent");
