@@ -1,20 +1,20 @@
-//! Finds a member that has every acknowledged commit.
+//! Elects a member that has every acknowledged commit.
 //!
-//! A commit of the latest timeline is on its primary, and on W of the N voters. So the most advanced of R voters has it
-//! if R + W > N. Commits of earlier timelines end at the record's floor.
+//! A commit of the latest timeline is on its primary and on W of the N voters, so the most advanced of R
+//! voters has it if R + W > N. Commits of earlier timelines end at the record's floor.
 
 use std::fmt;
 
 use crate::{Position, Record, Report, Reports, State};
 
-/// Why no member is known to have all commits.
+/// The reason that no member is known to have all commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// One of these nodes has to report its position. The first one is enough by itself.
+    /// One of these nodes must report its position. The first one is sufficient by itself.
     NeedsAny(Vec<String>),
     /// The record was restored, and all of these nodes have to report.
     NeedsAll(Vec<String>),
-    /// This node has a later record than the cluster, and is about to restore it.
+    /// This node has a newer record than the cluster and is about to restore it.
     Outdated(String),
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// The positions in the reports that belong to this database and satisfy `counts`.
+/// The reported positions that belong to this database and satisfy `counts`.
 pub(crate) fn positions<'a>(
     record: &Record,
     reports: &'a Reports,
@@ -48,7 +48,7 @@ pub(crate) fn positions<'a>(
 /// The most advanced of the members that satisfy `counts`.
 ///
 /// # Errors
-/// If it may lack an acknowledged commit.
+/// If that member may lack an acknowledged commit.
 pub fn winner<'a>(
     record: &Record,
     reports: &'a Reports,
@@ -75,7 +75,7 @@ pub fn winner<'a>(
         || (record.is_async && reported > 0);
     match counted.into_iter().max() {
         Some(best) if is_complete && best.0 >= record.floor => Ok(best),
-        // Without copies, no standby can vouch for the commits.
+        // With zero required copies, no standby is guaranteed to have the commits.
         _ if missing.is_empty() || (copies == 0 && !record.is_async) => {
             Err(Obstacle::NeedsAny(vec![record.primary.clone()]))
         }
@@ -93,10 +93,10 @@ pub fn running_primary<'a>(record: &Record, reports: &'a Reports) -> Option<&'a 
     reports.get(&record.primary).filter(is_current).filter(|_| record.candidate.is_none())
 }
 
-/// The [`winner`] if the running primary failed now, or if an election began now because there is none.
+/// The [`winner`] if the running primary failed now or, without a primary, if an election began now.
 ///
 /// # Errors
-/// As [`winner`].
+/// See [`winner`].
 pub fn outlook<'a>(record: &Record, reports: &'a Reports) -> Result<(Position, &'a str), Obstacle> {
     winner(record, reports, |_, report| report.state != State::Primary)
 }

@@ -1,13 +1,14 @@
-//! The decisions of a replicated database, in terms of log positions, timelines and voters.
+//! Decision logic for a replicated database, in terms of log positions, timelines and voters.
 //!
-//! Each instance has a [`Member`], which a driver steps with the state of its server. The members share one durable
-//! [`Record`], which changes by compare-and-swap, and each publishes a [`Report`]. The cluster's scheduler chooses the
-//! node to promote, and guarantees that the former primary is stopped or fenced by then.
+//! Each instance has a [`Member`], which a driver steps with the state of its server. The members share one
+//! durable [`Record`], which is updated by compare-and-swap, and each publishes a [`Report`]. The cluster's
+//! scheduler chooses the node to promote, and guarantees that the former primary is stopped or fenced by
+//! then.
 //!
 //! Invariants:
 //! - No acknowledged commit is lost, unless the durability is `async` or an operator accepts the loss.
 //! - At most one primary acknowledges commits.
-//! - The record may promise less than the primary enforces, never more.
+//! - The recorded quorum may be weaker than the one that the primary enforces, never stronger.
 //! - A timeline is recorded before it begins, so no two primaries use the same number.
 
 #![forbid(unsafe_code)]

@@ -1,6 +1,6 @@
 //! Lists in the value of one agent parameter, such as `work_mem=8MB; search_path='a, b'`.
 
-/// The items, which are separated by semicolons or line breaks outside of quotes.
+/// Splits at semicolons and line breaks outside quotes.
 pub fn split(text: &str) -> Vec<&str> {
     let mut quote = None;
     let ends_item = move |c: char| {
@@ -14,7 +14,7 @@ pub fn split(text: &str) -> Vec<&str> {
     text.split(ends_item).map(str::trim).filter(|item| !item.is_empty()).collect()
 }
 
-/// Server settings by name, in lower case and without quotes.
+/// Parses server settings. Names are lowercased and values are unquoted.
 ///
 /// # Errors
 /// If an item is not `NAME=VALUE`.
@@ -22,10 +22,10 @@ pub fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
     split(text).into_iter().map(setting).collect()
 }
 
-/// One `NAME=VALUE`, whose value may be in single quotes.
+/// Parses one `NAME=VALUE`. The value may be in single quotes.
 ///
 /// # Errors
-/// If it has another form.
+/// If the item is malformed.
 pub fn setting(item: &str) -> Result<(String, String), String> {
     let is_name = |name: &str| {
         !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c))
@@ -37,7 +37,7 @@ pub fn setting(item: &str) -> Result<(String, String), String> {
     Ok((name.to_ascii_lowercase(), quoted.map_or(value.to_owned(), |text| text.replace("''", "'"))))
 }
 
-/// The reverse of [`settings`].
+/// The inverse of [`settings`].
 pub fn join(settings: &[(String, String)]) -> String {
     let item = |(name, value): &(String, String)| {
         let is_plain = !value.is_empty() && !value.contains([';', '\'', '"', ' ']);
@@ -49,7 +49,7 @@ pub fn join(settings: &[(String, String)]) -> String {
     settings.iter().map(item).collect::<Vec<_>>().join("; ")
 }
 
-/// The server settings that the agent decides, and that users cannot set.
+/// Server settings that the agent manages and users cannot set.
 pub const MANAGED: [&str; 20] = [
     "config_file",
     "data_directory",

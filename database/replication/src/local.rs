@@ -4,45 +4,44 @@ use std::collections::BTreeMap;
 
 use crate::{History, Position, Quorum, Record};
 
-/// The role of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It applies the log of another server.
+    /// Replays the log of another server.
     Standby,
-    /// It writes the log.
+    /// Writes the log.
     Primary,
 }
 
-/// A way to make data follow the primary.
+/// A method of resynchronizing data with the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
-    /// Undo the changes after the fork.
+    /// Undo the changes after the fork point.
     Rewind,
-    /// Replace the data.
+    /// Replace the data with a full copy.
     Copy,
 }
 
-/// Work that takes long. An instance has one job at a time.
+/// A long-running operation. An instance runs one job at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
     /// Create an empty database.
     Initialize,
-    /// Repair the data from this node. The server is down.
+    /// Repair the data from the given node. The server is down.
     Repair(Repair, String),
-    /// Write all changed pages. Every setting that was changed before is in effect afterwards.
+    /// Flush all dirty pages. All earlier changes to settings are in effect afterwards.
     Checkpoint,
 }
 
-/// The data directory.
+/// The state of the data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// It is empty or does not exist.
+    /// Empty or nonexistent.
     Missing,
-    /// A job on it has failed or was interrupted.
+    /// A job on the directory failed or was interrupted.
     Unusable,
-    /// It has files, but no database.
+    /// Contains files, but no database.
     Foreign,
-    /// It has a database.
+    /// Contains a database.
     Present(Files),
 }
 
@@ -51,20 +50,21 @@ pub enum Data {
 pub struct Files {
     /// See [`Record::system`].
     pub system: String,
-    /// It has run as a primary without the member's decision.
+    /// The database has run as a primary without being promoted by the member.
     pub is_tainted: bool,
-    /// The repair after which it has not been consistent yet. It may need the primary's log for that.
+    /// The repair after which the database has not reached consistency yet. Recovery may need the primary's
+    /// log.
     pub unfinished: Option<Repair>,
-    /// A position that it has at least reached.
+    /// A lower bound of the log position.
     pub reached: Position,
-    /// The highest timeline that it knows of.
+    /// The highest timeline known to the database.
     pub newest_timeline: u32,
 }
 
 /// The log of a running server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// The end of what a primary has flushed, or a standby has applied.
+    /// The flush position of a primary, or the replay position of a standby.
     pub position: Position,
     /// The ancestors of that position's timeline.
     pub history: History,
@@ -77,45 +77,41 @@ pub struct Log {
 /// A standby, as its primary sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// It has caught up since it connected.
+    /// The standby has caught up since it connected.
     pub has_caught_up: bool,
-    /// The offset up to which it has the log on disk.
+    /// The log offset that the standby has flushed to disk.
     pub flushed: u64,
 }
 
-/// The database server.
+/// The state of the database server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// It has no process.
+    /// No process is running.
     Down,
-    /// It does not answer queries, usually because it is starting.
+    /// Not answering queries, usually because it is starting.
     Starting(Role),
-    /// It was told to stop.
+    /// A stop was requested.
     Stopping(Role),
-    /// It runs as a standby.
     Standby {
-        /// Its log.
         log: Log,
-        /// It is connected to its upstream.
+        /// Connected to its upstream.
         is_streaming: bool,
-        /// It is not connected, and has applied all of the log that it has.
+        /// Disconnected, and all local log has been replayed.
         is_settled: bool,
     },
-    /// It runs as a primary.
     Primary {
-        /// Its log.
         log: Log,
-        /// The quorum in its settings.
+        /// The quorum in the server's settings.
         enforced: Quorum,
         /// The connected standbys.
         links: BTreeMap<String, Link>,
-        /// It has made a checkpoint on its current timeline.
+        /// A checkpoint has completed on the current timeline.
         has_checkpoint: bool,
     },
 }
 
 impl Server {
-    /// Its role, unless it is down.
+    /// `None` if the server is down.
     pub fn role(&self) -> Option<Role> {
         match self {
             Server::Down => None,
@@ -125,7 +121,7 @@ impl Server {
         }
     }
 
-    /// Its log, if it answers queries.
+    /// `None` unless the server answers queries.
     pub fn log(&self) -> Option<&Log> {
         match self {
             Server::Standby { log, .. } | Server::Primary { log, .. } => Some(log),
@@ -134,14 +130,12 @@ impl Server {
     }
 }
 
-/// Everything that a member knows about its own instance.
+/// The observed state of a member's own instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Local {
-    /// See [`Data`].
     pub data: Data,
-    /// See [`Server`].
     pub server: Server,
-    /// The node that the server is set to follow. There is none after a start.
+    /// The node that the server is configured to follow. `None` after a start.
     pub upstream: Option<String>,
     /// The running job.
     pub job: Option<Job>,

@@ -1,7 +1,7 @@
-//! The machine of one instance.
+//! The state machine of one instance.
 //!
-//! It is level-triggered: each step compares the wanted role with what the driver observes, and returns at most one
-//! action. The driver steps it again after that action, after any event, and regularly.
+//! It is level-triggered: each step compares the desired role with the observed state and returns at most one
+//! action. The driver steps it again after that action, after any event, and periodically.
 
 mod primary;
 mod promotion;
@@ -14,19 +14,19 @@ use crate::voters::Voters;
 use crate::{Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
 use crate::{Role, Server, State};
 
-/// How long something must last to be reported as a problem.
+/// How long a condition must persist before it is reported as a problem.
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
-/// How long a request for a promotion stays valid.
+/// How long a promotion request stays valid.
 const REQUEST_TIME: Duration = Duration::from_secs(60);
-/// The pauses after failed starts and jobs double from the first value to the second.
+/// Initial and maximum delay of the exponential backoff after failed starts and jobs.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-/// The pause after a failed write of the record.
+/// Retry delay after a failed write of the record.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The state in the cluster, as this node last read it.
+/// The shared state, as this node last read it from the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shared {
-    /// The record, which is missing until the database has been created.
+    /// `None` until the database has been created.
     pub record: Option<Record>,
     /// The reports of the nodes in this partition.
     pub reports: Reports,
@@ -35,14 +35,14 @@ pub struct Shared {
 /// Work for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Replace the record if it still is [`Shared::record`], then call [`Member::write_ended`]. After a success, the
-    /// next step must see the new record or a later one.
+    /// Replace the record if it still equals [`Shared::record`], then call [`Member::write_ended`]. After a
+    /// success, the next step must see the new record or a later one.
     Write(Record),
-    /// Keep a durable copy of the record on this node.
+    /// Persist a copy of the record on this node.
     Store(Record),
     /// Start the server. A standby gets no upstream and [`Quorum::closed`]; a primary keeps its last quorum.
     Start(Role),
-    /// Stop the server in an orderly way, or by force if that takes too long.
+    /// Stop the server gracefully, or forcibly after a timeout.
     Stop,
     /// Set the standby's upstream.
     Follow(Option<String>),
@@ -50,33 +50,31 @@ pub enum Action {
     Promote(u32),
     /// Set the primary's quorum.
     Enforce(Quorum),
-    /// Begin a job, and call [`Member::job_ended`] at its end.
+    /// Begin a job, and call [`Member::job_ended`] when it ends.
     Begin(Job),
 }
 
-/// The state that the cluster manager sees.
+/// The state reported to the cluster manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It has this role. A standby may be waiting for data or for a primary.
+    /// Running in this role. A standby may be waiting for data or for a primary.
     Is(Role),
-    /// It is being promoted or demoted.
+    /// A promotion or demotion is in progress.
     Changing,
-    /// It should be the primary and cannot be, for this reason.
+    /// The instance should be the primary but cannot be, for the given reason.
     Failed(String),
 }
 
 /// The result of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// See [`Action`].
     pub action: Option<Action>,
-    /// To be published, after the driver has added the details.
+    /// The driver adds the details and publishes it.
     pub report: Report,
     /// The promotion score, if this instance may be promoted.
     pub score: Option<u32>,
-    /// See [`Health`].
     pub health: Health,
-    /// Nothing is expected to change soon, so the next step can wait.
+    /// No change is expected soon, so the next step can be delayed.
     pub is_steady: bool,
 }
 
@@ -85,21 +83,21 @@ pub struct Decision {
 struct View<'a> {
     now: Duration,
     local: &'a Local,
-    /// `None` while the cluster cannot be asked.
+    /// `None` while the cluster is unreachable.
     shared: Option<&'a Shared>,
 }
 
-/// The outcome of the logic of a role.
+/// The outcome of the role-specific logic.
 enum Next {
     Do(Action),
     Steady,
-    /// Something is under way, or missing. The text is reported if that lasts.
+    /// Waiting for an operation or a precondition. The text is reported if the wait persists.
     Wait(String),
-    /// The same, and only an operator or another node can end it.
+    /// Like `Wait`, but only an operator or another node can resolve it.
     Stuck(String),
 }
 
-/// Counts failures, and delays the next attempt.
+/// Failure count and retry backoff.
 #[derive(Default)]
 struct Attempts {
     failures: u32,
@@ -110,24 +108,24 @@ struct Attempts {
 impl Attempts {
     fn failed(&mut self, now: Duration, reason: String) {
         let pause = BACKOFF.0.saturating_mul(1 << self.failures.min(16)).min(BACKOFF.1);
-        // The first failure is retried at once: most are a crash.
+        // The first failure is retried immediately, because most failures are crashes.
         let pause = if self.failures == 0 { Duration::ZERO } else { pause };
         *self = Attempts { failures: self.failures.saturating_add(1), next: now + pause, reason };
     }
 }
 
-/// The decisions of one instance. Times are counted from its creation.
+/// The state machine of one instance. Times are relative to its creation.
 pub struct Member {
     name: String,
     policy: Policy,
     wanted: Role,
-    /// The record that this member has last written, since it was told to be the primary.
+    /// The last record that this member wrote since its promotion was requested.
     written: Option<Record>,
     writing: Option<Record>,
-    /// The last write has failed, and may still take effect.
+    /// The last write failed but may still take effect.
     is_in_doubt: bool,
     write_after: Duration,
-    /// It has become the primary since it was told to.
+    /// Set once the requested promotion has completed.
     term: Option<primary::Term>,
     failure: Option<String>,
     promotion: promotion::Promotion,
@@ -135,10 +133,10 @@ pub struct Member {
     voters: Voters,
     starts: Attempts,
     jobs: Attempts,
-    /// The server was started, and not told to stop.
+    /// The server was started and no stop was requested.
     should_run: bool,
     wants_restart: bool,
-    /// A request for a promotion, and its end.
+    /// A promotion request and its expiry time.
     bid: Option<(Request, Duration)>,
     waiting_since: Option<Duration>,
     waiting_for: String,
@@ -146,7 +144,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A standby on the node `name`, whose server is down.
+    /// Creates a standby on the node `name`, with its server down.
     pub fn new(name: &str, policy: Policy) -> Member {
         Member {
             name: name.to_owned(),
@@ -172,13 +170,13 @@ impl Member {
         }
     }
 
-    /// Changes the settings. Whatever has failed with the former ones is retried at once.
+    /// Changes the settings. Operations that failed with the old ones are retried immediately.
     pub fn configure(&mut self, policy: Policy) {
         self.policy = policy;
         (self.starts.next, self.jobs.next) = (Duration::ZERO, Duration::ZERO);
     }
 
-    /// The cluster manager promotes or demotes this instance.
+    /// Called when the cluster manager promotes or demotes this instance.
     pub fn set_role(&mut self, now: Duration, role: Role) {
         if role == self.wanted {
             return;
@@ -191,7 +189,7 @@ impl Member {
         }
     }
 
-    /// Takes an operator's request.
+    /// Accepts an operator's request.
     pub fn request(&mut self, now: Duration, request: Request) {
         match request {
             Request::Restart => self.wants_restart = true,
@@ -204,7 +202,7 @@ impl Member {
         (self.starts, self.jobs) = Default::default();
     }
 
-    /// The result of [`Action::Write`].
+    /// Reports the result of [`Action::Write`].
     pub fn write_ended(&mut self, now: Duration, succeeded: bool) {
         let record = self.writing.take();
         self.is_in_doubt = !succeeded;
@@ -214,7 +212,7 @@ impl Member {
         }
     }
 
-    /// The result of [`Action::Begin`].
+    /// Reports the result of [`Action::Begin`].
     pub fn job_ended(&mut self, now: Duration, job: &Job, result: Result<(), String>) {
         match (job, result) {
             (Job::Checkpoint, result) => self.voters.checkpoint_ended(result.is_ok()),
@@ -227,7 +225,7 @@ impl Member {
         }
     }
 
-    /// The server has exited, or could not be started.
+    /// Reports that the server exited or could not be started.
     pub fn server_ended(&mut self, now: Duration, reason: String) {
         if std::mem::take(&mut self.should_run) {
             self.term.iter_mut().for_each(|term| term.crashed(now));
@@ -235,9 +233,9 @@ impl Member {
         }
     }
 
-    /// Decides what to do next.
+    /// Computes the next action.
     pub fn step(&mut self, now: Duration, local: &Local, shared: Option<&Shared>) -> Decision {
-        // This member's own report may be outdated in the cluster.
+        // The cluster's copy of this member's own report may be stale.
         let shared = shared.cloned().map(|mut shared| {
             let own = self.report(local, shared.record.as_ref());
             shared.reports.insert(self.name.clone(), own);
@@ -255,7 +253,7 @@ impl Member {
             Next::Do(action) => self.began(now, action),
             Next::Steady => self.waiting_since.take().and(None),
             Next::Wait(text) | Next::Stuck(text) => {
-                // For a standby all reasons are one problem: that it is not streaming.
+                // For a standby, all reasons count as one problem: it is not streaming.
                 let is_new = self.wanted == Role::Primary && text != self.waiting_for;
                 self.waiting_since = self.waiting_since.filter(|_| !is_new);
                 self.waiting_for.clone_from(&text);
@@ -271,7 +269,7 @@ impl Member {
         Decision { action, report, score: self.score, health: self.health(local), is_steady }
     }
 
-    /// Notes an action, or withholds it.
+    /// Records that an action is starting, or suppresses it.
     fn began(&mut self, now: Duration, action: Action) -> Option<Action> {
         match &action {
             Action::Write(_) if self.writing.is_some() || now < self.write_after => return None,
@@ -355,7 +353,7 @@ impl Member {
         report
     }
 
-    /// This node's copy of the record, if it has the data of that database.
+    /// This node's copy of the record, if the local data belongs to that database.
     fn stored<'a>(&self, local: &'a Local) -> Option<&'a Record> {
         let files = local.files()?;
         local.stored.as_ref().filter(|record| record.system == files.system)

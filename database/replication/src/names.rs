@@ -1,6 +1,6 @@
-//! The names under which the state of a database is kept in the cluster. `id` is that of its primitive.
+//! Names of the properties and attributes that hold a database's state. `id` is the id of its primitive.
 
-/// The block of cluster properties with the [`Record`](crate::Record)s.
+/// The cluster property set with the [`Record`](crate::Record)s.
 pub const RECORDS: &str = "systole-databases";
 
 /// The cluster property with the [`Record`](crate::Record), and the id of its element.
@@ -13,7 +13,7 @@ pub fn report(id: &str) -> String {
     format!("#database-report-{id}")
 }
 
-/// The node attribute with a [`Request`](crate::Request). The member deletes it when it takes the request.
+/// The node attribute with a [`Request`](crate::Request). The member deletes it when it accepts the request.
 pub fn request(id: &str) -> String {
     format!("#database-request-{id}")
 }
@@ -27,5 +27,5 @@ pub fn score(id: &str) -> String {
 /// [`Survey::question`](crate::Survey::question).
 pub const SURVEY: &str = "#database-survey";
 
-/// Begins the name of the private node attribute with the answer. The question's number follows.
+/// Name prefix of the private node attribute with the answer. The question's number is appended.
 pub const SURVEYED: &str = "#database-surveyed-";

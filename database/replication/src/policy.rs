@@ -1,4 +1,4 @@
-//! The settings of a database that its members decide by.
+//! The database settings that control the decisions of its members.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ impl Durability {
         if instances >= 3 { Durability::Strict } else { Durability::Degrade }
     }
 
-    /// Its name as a parameter value.
+    /// The parameter value.
     pub fn name(self) -> &'static str {
         match self {
             Durability::Strict => "strict",
@@ -39,12 +39,12 @@ impl FromStr for Durability {
     }
 }
 
-/// The repair of data that cannot follow the primary.
+/// The repair method for data that cannot follow the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejoin {
-    /// Rewind it if possible, otherwise copy it.
+    /// Rewind if possible, otherwise copy.
     Rewind,
-    /// Copy it.
+    /// Always copy.
     Copy,
     /// Wait for an operator.
     Manual,
@@ -72,21 +72,19 @@ pub struct Policy {
     pub initial_primary: Option<String>,
     /// The number of instances.
     pub instances: usize,
-    /// See [`Durability`].
     pub durability: Durability,
     /// How many standbys a commit waits for.
     pub copies: u32,
     /// With [`Durability::Async`], how many bytes a standby may be behind and still be promoted.
     pub max_lag: u64,
-    /// See [`Rejoin`].
     pub rejoin: Rejoin,
     /// How long a crashed primary may take to recover in place.
     pub restart_within: Duration,
 }
 
 impl Policy {
-    /// The copies that a commit needs with this many standbys, if it has needed `before` so far. A new database has
-    /// none, and accepts commits while its first standby is copied.
+    /// The number of copies that a commit needs with this many standbys, given the previous number `before`.
+    /// A new database needs none, and accepts commits while its first standby is being copied.
     pub(crate) fn copies_with(&self, standbys: usize, before: u32) -> u32 {
         let available = self.copies.min(u32::try_from(standbys).unwrap_or(u32::MAX));
         match self.durability {

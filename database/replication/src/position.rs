@@ -21,7 +21,7 @@ impl fmt::Display for Position {
 }
 
 impl Position {
-    /// Reads an offset such as `1/3000060`.
+    /// Parses an offset such as `1/3000060`.
     pub fn parse_offset(text: &str) -> Option<u64> {
         let half = |digits: &str| u32::from_str_radix(digits, 16).ok().map(u64::from);
         let (high, low) = text.trim().split_once('/')?;
@@ -39,15 +39,15 @@ impl FromStr for Position {
     }
 }
 
-/// Where the ancestors of a timeline end, oldest first.
+/// The end positions of a timeline's ancestors, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History(Vec<Position>);
 
 impl History {
-    /// A position on a timeline that is older than this many counts as diverged.
+    /// Maximum number of ancestors. A position on an older timeline counts as diverged.
     const LENGTH_MAX: usize = 32;
 
-    /// Keeps the latest ends.
+    /// Keeps only the most recent ancestors.
     pub fn new(mut ends: Vec<Position>) -> History {
         ends.drain(..ends.len().saturating_sub(History::LENGTH_MAX));
         History(ends)
@@ -64,8 +64,8 @@ impl History {
         Position { timeline: ancestor.map_or(latest, |end| end.timeline), offset }
     }
 
-    /// The offset up to which a log with this history and one with `other` are certainly the same, given that they
-    /// end on different timelines.
+    /// The offset up to which logs with this history and with `other` are guaranteed to be identical,
+    /// provided that they end on different timelines.
     pub fn common_offset(&self, other: &History) -> u64 {
         let mut ends = self.0.iter().rev().chain(other.0.iter().rev());
         let in_both = |end: &&Position| self.contains(**end) && other.contains(**end);
@@ -73,7 +73,7 @@ impl History {
         shared.unwrap_or(0)
     }
 
-    /// This history with one more end.
+    /// This history with `end` appended.
     #[must_use]
     pub fn then(&self, end: Position) -> History {
         History::new(self.0.iter().copied().chain([end]).collect())

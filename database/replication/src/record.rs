@@ -6,15 +6,15 @@ use std::str::FromStr;
 
 use crate::Position;
 
-/// The version of the text form.
+/// The version of the text format.
 const FORMAT: u32 = 1;
 
 /// The standbys that commits wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quorum {
-    /// The standbys that count.
+    /// The standbys whose acknowledgements count.
     pub voters: BTreeSet<String>,
-    /// How many of them a commit needs. With more than there are, commits block.
+    /// The number of acknowledgements that a commit needs. If it exceeds the number of voters, commits block.
     pub copies: u32,
 }
 
@@ -24,33 +24,33 @@ impl Quorum {
         Quorum { voters: BTreeSet::new(), copies: 1 }
     }
 
-    /// Whether a server does the same with either. Voters do not matter if no copy is needed.
+    /// Whether both quorums have the same effect on a server. Voters are irrelevant if no copy is required.
     pub(crate) fn acts_like(&self, other: &Quorum) -> bool {
         self.copies == other.copies && (self.copies == 0 || self.voters == other.voters)
     }
 }
 
-/// Who is the primary, and where its acknowledged commits are.
+/// Identifies the primary and the nodes that have its acknowledged commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Grows with each change.
+    /// Increases with each change.
     pub serial: u64,
-    /// Identifies the database among all others.
+    /// Unique identifier of the database.
     pub system: String,
     /// The latest timeline. Its primary may have failed before it began.
     pub timeline: u32,
     /// The primary of that timeline.
     pub primary: String,
-    /// The node that is being promoted. Standbys stop receiving while there is one.
+    /// The node that is being promoted. Standbys stop streaming while this is set.
     pub candidate: Option<String>,
-    /// Where the timeline forks. The commits of earlier timelines end there.
+    /// The fork point of the timeline. The commits of earlier timelines end there.
     pub floor: Position,
-    /// Each commit of this timeline is on that many of these standbys.
+    /// Every commit of this timeline is stored on this quorum of standbys.
     pub quorum: Quorum,
-    /// A voter may be promoted although it may lack commits.
+    /// A voter may be promoted even if it may lack commits.
     pub is_async: bool,
-    /// It comes from a member's copy, because the cluster's was lost or replaced with an older one. Other members may
-    /// know a later one.
+    /// The record was restored from a member's copy, because the cluster's was lost or replaced with an older
+    /// one. Other members may have a newer one.
     pub is_restored: bool,
 }
 

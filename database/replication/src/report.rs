@@ -16,28 +16,28 @@ pub type Reports = BTreeMap<String, Report>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum State {
-    /// It accepts writes.
+    /// Accepting writes.
     Primary,
-    /// It receives the log of the primary.
+    /// Receiving the primary's log.
     Streaming,
-    /// It runs as a standby, and receives nothing.
+    /// Running as a standby, but not streaming.
     Detached,
-    /// Its server is starting or stopping.
+    /// The server is starting or stopping.
     Starting,
-    /// Its data is being created.
+    /// The data is being created.
     Initializing,
-    /// Its data is being copied from the primary.
+    /// The data is being copied from the primary.
     Copying,
-    /// Its data is being rewound.
+    /// The data is being rewound.
     Rewinding,
-    /// Its server does not run.
+    /// The server is not running.
     #[default]
     #[serde(other)]
     Waiting,
 }
 
 impl State {
-    /// Its name in messages.
+    /// The name used in messages.
     pub fn name(self) -> &'static str {
         match self {
             State::Primary => "primary",
@@ -56,33 +56,33 @@ impl State {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// See [`State`].
     pub state: State,
-    /// The database that its data belongs to.
+    /// Identifier of the database that the member's data belongs to.
     pub system: Option<String>,
-    /// The end of its log, if its server runs and has only ever been changed by primaries of the record.
+    /// The end of the log, if the server is running and only recorded primaries have ever changed its data.
     pub position: Option<Position>,
     /// The ancestors of that position's timeline.
     pub history: History,
-    /// The serial of the record for whose election it has stopped receiving, and has applied all that it had received.
+    /// The serial of the record for whose election the member has stopped streaming and replayed all received
+    /// log.
     pub final_for: Option<u64>,
-    /// The highest timeline that its data knows of.
+    /// The highest timeline known to the member's data.
     pub newest_timeline: u32,
-    /// The serial of its own copy of the record.
+    /// The serial of the member's own copy of the record.
     pub stored: u64,
-    /// The offset of the oldest log that it still has.
+    /// The offset of the oldest retained log.
     pub oldest: u64,
-    /// The offset from which it needs the log of others, to follow or to be rewound.
+    /// The offset from which the member needs the log of other members, to follow or to be rewound.
     pub needs: u64,
-    /// It is the primary, and others can be rewound from it.
+    /// The member is the primary, and other members can be rewound from it.
     pub is_rewind_source: bool,
-    /// Whether it has a promotion score.
+    /// Whether the member has a promotion score.
     pub is_candidate: bool,
     /// For the primary: the bytes that each connected standby has yet to flush.
     pub lag: BTreeMap<String, u64>,
-    /// A lasting problem with its remedy.
+    /// A persistent problem and its remedy.
     pub problem: Option<String>,
-    /// Facts that only drivers and tools use.
+    /// Information used only by drivers and tools.
     pub details: Details,
 }
 
@@ -94,15 +94,15 @@ pub struct Details {
     pub host: String,
     /// The server's port.
     pub port: u16,
-    /// How much of a copy is done, in percent.
+    /// Progress of a copy, in percent.
     pub progress: Option<u8>,
-    /// The text of the server settings that it has last tried to apply.
+    /// The text of the server settings that the member last tried to apply.
     pub settings: String,
-    /// Why these are invalid, if they are.
+    /// The error, if those settings are invalid.
     pub settings_error: Option<String>,
     /// Settings that take effect with a restart.
     pub pending_restart: Vec<String>,
-    /// When its server was started, in milliseconds since the epoch by its own clock.
+    /// Start time of the server, in milliseconds since the epoch by the node's own clock.
     pub started_ms: u64,
 }
 
@@ -113,12 +113,12 @@ impl Report {
             || self.history.contains(position)
     }
 
-    /// Reads the value of its attribute.
+    /// Parses the attribute value.
     pub fn decode(text: &str) -> Option<Report> {
         serde_json::from_str(text).ok()
     }
 
-    /// The value of its attribute.
+    /// Formats the attribute value.
     pub fn encode(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
@@ -138,7 +138,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// The value of its attribute.
+    /// The attribute value.
     pub fn name(self) -> &'static str {
         match self {
             Request::Switchover => "switchover",

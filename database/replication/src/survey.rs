@@ -1,28 +1,28 @@
-//! A node's answer to the question whether it could run a database.
+//! Preflight check of whether a node can run a database.
 
 use serde::{Deserialize, Serialize};
 
-/// The facts about one node.
+/// The result for one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Survey {
-    /// Why it cannot run the database, with the remedy.
+    /// The reason that the node cannot run the database, with the remedy.
     pub error: Option<String>,
     /// The major version of the server.
     pub version: u32,
-    /// The lowest ports from the configured one on that the database could use.
+    /// The lowest usable ports, starting at the configured one.
     pub free_ports: Vec<u16>,
     /// The port of a server that runs on the data directory.
     pub running_port: Option<u16>,
     /// The path of the data directory.
     pub data_dir: String,
-    /// Whether that is missing or empty.
+    /// Whether the data directory is missing or empty.
     pub is_empty: bool,
-    /// The database in it.
+    /// Identifier of the database in the data directory.
     pub system: Option<String>,
-    /// Whether that is set to be a standby.
+    /// Whether that database is configured as a standby.
     pub is_standby: bool,
-    /// Whether this agent has managed it before.
+    /// Whether this agent has managed that database before.
     pub is_managed: bool,
     /// The size of that database.
     pub data_bytes: u64,
@@ -30,7 +30,7 @@ pub struct Survey {
     pub free_bytes: u64,
 }
 
-/// The number that identifies a question, the id of the resource, and the agent's parameters.
+/// The request number, the resource id, and the agent's parameters.
 pub type Question = (u64, String, Vec<(String, String)>);
 
 impl Survey {
@@ -39,7 +39,7 @@ impl Survey {
         serde_json::to_string(question).unwrap_or_default()
     }
 
-    /// The reverse of [`Survey::question`].
+    /// The inverse of [`Survey::question`].
     pub fn read_question(text: &str) -> Option<Question> {
         serde_json::from_str(text).ok()
     }
@@ -49,7 +49,7 @@ impl Survey {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// The reverse of [`Survey::encode`].
+    /// The inverse of [`Survey::encode`].
     pub fn decode(text: &str) -> Option<Survey> {
         serde_json::from_str(text).ok()
     }

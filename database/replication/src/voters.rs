@@ -1,19 +1,19 @@
-//! The primary's choice of voters, and the order in which the record and the server change.
+//! The primary's choice of voters, and the order in which the record and the server are updated.
 //!
-//! To add a voter or need fewer copies, the record changes first. To remove a voter or need more copies, the server
-//! changes first, and the record only once all earlier commits have the new copies.
+//! To add a voter or require fewer copies, the record is updated first. To remove a voter or require more
+//! copies, the server is updated first, and the record only once all earlier commits have the new copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::{Durability, Link, Policy, Quorum, Record, Reports};
 
-/// How long a voter whose instance runs may be disconnected, or lag under `async`.
+/// Grace period for a voter with a running instance that is disconnected, or lags under `async`.
 const GRACE: Duration = Duration::from_secs(2);
-/// The time that the server's replication processes get to read a new setting.
+/// Time allowed for the server's replication processes to reload a setting.
 const RELOAD_TIME: Duration = Duration::from_millis(100);
 
-/// The next step towards the wanted quorum.
+/// The next step towards the desired quorum.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Write { quorum: Quorum, is_async: bool },
@@ -47,7 +47,7 @@ pub(crate) struct Observed<'a> {
 pub(crate) struct Voters {
     unhealthy_since: BTreeMap<String, Duration>,
     barrier: Barrier,
-    /// The quorum that the barrier is for.
+    /// The quorum that the barrier applies to.
     enforced: Quorum,
 }
 
@@ -76,7 +76,7 @@ impl Voters {
             voters: &recorded.voters | &wanted.voters,
             copies: recorded.copies.min(wanted.copies),
         };
-        // Without copies the voters promise nothing, so they can change at once.
+        // With zero required copies the voters guarantee nothing, so they can change immediately.
         let weaker = if wanted.copies == 0 { wanted.clone() } else { weaker };
         if weaker != *recorded || is_async != record.is_async {
             return Step::Write { quorum: weaker, is_async };
@@ -124,7 +124,7 @@ impl Voters {
             })
         };
         self.unhealthy_since.retain(|node, _| recorded.contains(node) && !is_healthy(node));
-        // The connection of a lost host stays open for a while, but its report is gone at once.
+        // A lost host's connection stays open for a while, but its report disappears immediately.
         let mut voters = BTreeSet::new();
         for node in reports.keys().filter(|node| **node != record.primary) {
             let mut is_tolerated = || {

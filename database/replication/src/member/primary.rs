@@ -1,4 +1,4 @@
-//! A member that has been promoted: it keeps its server running, and its record true.
+//! The primary role: keeps the server running and the record accurate.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,17 +7,17 @@ use super::{Action, Member, Next, Shared, View};
 use crate::voters::{Observed, Step};
 use crate::{Durability, Job, Quorum, Record, Role, Server};
 
-/// A primary fails over with this many crashes in [`CRASH_WINDOW`].
+/// The number of crashes within [`CRASH_WINDOW`] that triggers a failover.
 const CRASHES_MAX: usize = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(60);
 
-/// The time as the primary of one timeline.
+/// State of a primary for the duration of one timeline.
 #[derive(Default)]
 pub(super) struct Term {
     crashes: VecDeque<Duration>,
-    /// Since when the server is recovering from a crash.
+    /// Start time of the current crash recovery.
     down_since: Option<Duration>,
-    /// When the checkpoint before a demotion began.
+    /// Start time of the checkpoint before a demotion.
     pub(super) leaving_since: Option<Duration>,
 }
 

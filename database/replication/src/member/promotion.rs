@@ -1,9 +1,9 @@
-//! The way from standby to primary.
+//! Promotion of a standby to primary.
 //!
-//! 1. Record this node as the candidate. The standbys stop receiving, and report their final positions.
-//! 2. Find the most advanced member, and stream from it if this one is behind.
+//! 1. Record this node as the candidate. The standbys stop streaming and report their final positions.
+//! 2. Find the most advanced member, and stream from it if this node is behind.
 //! 3. Record the new timeline with its voters.
-//! 4. Promote the server, whose commits block, and then enforce the recorded quorum.
+//! 4. Promote the server with commits blocked, then enforce the recorded quorum.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{Action, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
 use crate::{Durability, Position, Quorum, Record, Report, Reports, Server, State};
 
-/// How long a promotion waits for a needed member that has no instance.
+/// How long a promotion waits for a required member that has no running instance.
 const ABSENCE_TIME: Duration = Duration::from_secs(3);
 /// How long a promotion that may lose commits waits for the positions of all standbys.
 const STRAGGLER_TIME: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub(super) struct Promotion {
     began: Duration,
     /// An operator accepts the loss of commits.
     pub(super) is_forced: bool,
-    /// The position while catching up, and since when.
+    /// The position while catching up, and when it last advanced.
     progress: Option<(Position, Duration)>,
     has_told_server: bool,
 }
@@ -58,7 +58,7 @@ impl Member {
             return wait("the replication record to be written");
         }
         if self.is_in_doubt || self.written.as_ref() != Some(record) {
-            // A later record of another member must not be overwritten with this outdated one.
+            // Do not overwrite another member's newer record with this stale one.
             if let Err(obstacle @ Obstacle::Outdated(_)) = election::outlook(record, reports) {
                 return self.await_members(view.now, record, reports, &obstacle);
             }
@@ -78,7 +78,7 @@ impl Member {
     fn elect(&mut self, view: View<'_>, record: &Record, reports: &Reports, own: Position) -> Next {
         let View { now, local, .. } = view;
         let is_final = |report: &Report| report.final_for == Some(record.serial);
-        // This member's own position only grows while it catches up.
+        // This member's own position only advances while it catches up.
         let counts = |node: &str, report: &Report| {
             is_final(report) || (node == self.name && self.promotion.progress.is_some())
         };
@@ -114,7 +114,7 @@ impl Member {
         Next::Do(Action::Write(self.next_timeline(record, reports, own)))
     }
 
-    /// Fails soon unless the missing positions are about to be reported.
+    /// Fails after a short timeout unless the missing positions are about to be reported.
     fn await_members(
         &mut self,
         now: Duration,
@@ -183,7 +183,7 @@ impl Member {
                 _ => Next::Wait("the promotion waits for the server".to_owned()),
             };
         };
-        // The server takes a higher number if it finds the history of that timeline in an archive.
+        // The server picks a higher number if it finds that timeline's history in an archive.
         if log.position.timeline != written.timeline {
             let visible = view.shared.and_then(|shared| shared.record.as_ref());
             if visible != Some(written) || log.position.timeline < written.timeline {

@@ -1,18 +1,18 @@
-//! Promotion scores. A member only has one if its promotion can succeed.
+//! Promotion scores. A member has a score only if its promotion can succeed.
 //!
-//! They steer the scheduler and have no bearing on safety. They do not change when the primary fails, so that the plan
-//! for a failover is not made twice.
+//! Scores steer the scheduler and do not affect safety. They do not change when the primary fails, so that a
+//! failover is not planned twice.
 
 use std::time::Duration;
 
 use super::{Member, Shared, View};
 use crate::{Report, Request, Role, election};
 
-/// It outweighs the stickiness of resources that follow the primary.
+/// High enough to outweigh the stickiness of resources colocated with the primary.
 const REQUESTED: u32 = 900_000;
 const PRIMARY: u32 = 1000;
 const VOTER: u32 = 100;
-/// It would first have to fetch commits from another member.
+/// For a member that would first have to fetch commits from another one.
 const BEHIND: u32 = 10;
 
 /// How long a standby keeps its score while it does not stream from a running primary.

@@ -1,4 +1,4 @@
-//! A member that is not promoted: it gets data, follows the primary, and repairs its data if that fails.
+//! The standby role: obtains data, follows the primary, and repairs the data if following fails.
 //!
 //! Data is only rewound or replaced while the record's primary is running.
 
@@ -10,22 +10,22 @@ use crate::{Role, Server, election};
 
 /// How long a demotion waits for its checkpoint, during which clients are still served.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
-/// How long a new database waits for all instances to say that they have no data.
+/// How long the creation of a database waits for all instances to report that they have no data.
 const CENSUS_TIME: Duration = Duration::from_secs(10);
 /// How long a standby may make no progress before its server is restarted, or its data is replaced.
 const STALL_TIME: Duration = Duration::from_secs(5);
-/// Data is copied after this many rewinds or starts that have not helped.
+/// Data is copied after this many unsuccessful rewinds or starts.
 const TRIES_MAX: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Standby {
-    /// An operator has asked for a new copy.
+    /// An operator requested a rebuild.
     is_condemned: bool,
     /// The repair for which the server was stopped, and the timeline of the primary at that time.
     needs: Option<(Repair, u32)>,
-    /// Rewinds since it last streamed.
+    /// Rewinds since the standby last streamed.
     rewinds: u32,
-    /// Its position and its upstream's timeline while it does not stream, and since when.
+    /// While not streaming: the standby's position, its upstream's timeline, and when they last changed.
     stalled: Option<((Position, u32), Duration)>,
     has_restarted: bool,
 }
@@ -115,7 +115,7 @@ impl Member {
         }
     }
 
-    /// The checkpoint shortens the shutdown, during which nobody can write.
+    /// The checkpoint shortens the shutdown, during which clients cannot write.
     fn demote(&mut self, View { now, local, .. }: View<'_>) -> Next {
         let is_serving = matches!(local.server, Server::Primary { .. });
         if let Some(term) = self.term.as_mut().filter(|_| is_serving) {
@@ -131,7 +131,7 @@ impl Member {
         self.stop_if_primary(local)
     }
 
-    /// Makes the first record. Data is only created if no member has any.
+    /// Writes the first record. Data is only created if no member has any.
     fn create(&mut self, View { now, local, .. }: View<'_>, reports: &Reports) -> Next {
         let is_forced = self.bids(now, Request::AcceptDataLoss);
         match &self.policy.initial_primary {
@@ -303,7 +303,7 @@ impl Member {
         files: &Files,
     ) -> Next {
         let node = &source.record.primary;
-        // A server that has yet to apply its own log may turn out to have diverged.
+        // A server that has not replayed its own log yet may turn out to have diverged.
         let is_ready = matches!(local.server, Server::Standby { is_settled: true, .. })
             || files.unfinished.is_some()
             || local.upstream.is_some();
@@ -319,7 +319,7 @@ impl Member {
             Server::Standby { .. } => {
                 let is_stalled =
                     self.standby.stalled.is_some_and(|(_, at)| now >= at + 2 * STALL_TIME);
-                // A server that had set out for an abandoned timeline only finds the new one when it starts.
+                // A server that was following an abandoned timeline only discovers the new one at startup.
                 if is_stalled && !std::mem::replace(&mut self.standby.has_restarted, true) {
                     return Next::Do(Action::Stop);
                 }
