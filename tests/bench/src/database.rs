@@ -1,7 +1,7 @@
-//! The database beside Patroni: how long a client cannot write after a fault.
+//! Compares the database with Patroni: write downtime after a fault.
 //!
-//! Both run the same PostgreSQL with quorum commit on three hosts. Patroni has no address, so its client tries the
-//! nodes in turn.
+//! Both run the same PostgreSQL with quorum commit on three hosts. Patroni has no virtual IP address, so its
+//! client tries the nodes in turn.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::report::Report;
 
 const PAUSE: Duration = Duration::from_millis(50);
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
-/// Patroni's defaults, apart from the shortest lease that it accepts and quorum commit.
+/// Patroni's defaults, except for quorum commit and the shortest lease that it accepts.
 const PATRONI: &str = r#"chown postgres: /var/lib/postgresql; install -d -o postgres /run/postgresql; cd /var/lib/postgresql
 name=$(hostname); ip=10.77.0.${name#node}
 $ETCD --name $name --data-dir etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$ip:2379 \
@@ -40,13 +40,13 @@ exec runuser -u postgres -- $PATRONI patroni.yml"#;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each figure is measured
+    /// Number of runs per measurement
     #[arg(long, default_value_t = 3)]
     runs: u32,
-    /// The program `patroni` (default: measure Systole only)
+    /// Path of `patroni` (default: measure Systole only)
     #[arg(long)]
     patroni: Option<PathBuf>,
-    /// The program `etcd`, for Patroni
+    /// Path of `etcd`, for Patroni
     #[arg(long, default_value = "/usr/bin/etcd")]
     etcd: PathBuf,
     /// Print JSON with all values instead of a table
@@ -191,7 +191,7 @@ impl Subject<'_> {
 
     fn measure(&self, fault: Fault) -> anyhow::Result<Duration> {
         self.wait("redundancy", || (self.primary)().is_some())?;
-        // The load has to resume, and a checkpoint after the last promotion has to end.
+        // Let the load resume and the checkpoint after the last promotion finish.
         std::thread::sleep(Duration::from_secs(3));
         let primary = (self.primary)().context("the primary has changed by itself")?;
         let (standby, since) = (self.cluster.another(&[&primary]), Instant::now());

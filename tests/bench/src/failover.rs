@@ -8,7 +8,7 @@ use tests_lab::ArpWatch;
 use crate::config::VIP;
 use crate::testbed::Testbed;
 
-/// A client that watches the address, before a fault.
+/// A client that monitors the address. Created before the fault.
 pub(crate) struct Failover {
     watch: ArpWatch,
     /// The node that has the address.
@@ -38,7 +38,7 @@ impl Failover {
         Ok(Outage { recovery: new.first - since, unreachable: new.first - old.last })
     }
 
-    /// The same after a fault. Checks that the owner was switched off first, and no other node.
+    /// Waits for the failover after a fault. Checks that the owner, and no other node, was powered off first.
     pub(crate) fn fenced(&self, testbed: &Testbed, since: Instant) -> anyhow::Result<Outage> {
         let outage = self.moved(testbed, since)?;
         let owner = &self.owner;

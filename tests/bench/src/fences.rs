@@ -1,5 +1,5 @@
-//! Time from a power cut until its fence is confirmed, for each kind of fence device, and until the
-//! resources run elsewhere if there is none.
+//! Time from a power cut until fencing is confirmed, for each kind of fence device. Without a device, the
+//! time until the resources run elsewhere.
 
 use std::time::{Duration, Instant};
 
@@ -53,7 +53,7 @@ impl Kind {
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often the power is cut for each kind
+    /// Number of power cuts per kind
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Measure only these kinds
@@ -130,7 +130,7 @@ fn devices(kind: Kind, lab: &Lab, disks: &[SharedDisk]) -> anyhow::Result<String
             fence_device("redfish", "fence_systole_redfish", &parameters)
         }
         Kind::Kdump => {
-            // No crash kernel is loaded here, which the monitor would report.
+            // No crash kernel is loaded here, so the real monitor would fail.
             let parameters = format!(
                 "timeout=60 pcmk_host_list={} pcmk_monitor_action=metadata",
                 lab.nodes().join(",")
@@ -147,8 +147,7 @@ fn devices(kind: Kind, lab: &Lab, disks: &[SharedDisk]) -> anyhow::Result<String
     })
 }
 
-/// Cuts the power of a node other than the DC; returns the time until the DC's fencing history has
-/// the successful fence.
+/// Cuts the power of a node other than the DC; returns the time until the DC's fencing history shows success.
 fn cut_power(testbed: &Testbed) -> anyhow::Result<Duration> {
     let dc = testbed.wait_ready()?;
     let victim = testbed.another(&[&dc]);

@@ -1,4 +1,4 @@
-//! Times from fault to recovery, and memory.
+//! Recovery times after faults, and memory usage.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +36,7 @@ enum Case {
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each fault is repeated
+    /// Number of runs per fault
     #[arg(long, default_value_t = 5)]
     runs: usize,
     /// Measure only these cases
@@ -50,7 +50,7 @@ pub(crate) struct Args {
     /// Use OpenIPMI's ipmi_sim as BMCs instead of the embedded ones
     #[arg(long)]
     ipmi_sim: bool,
-    /// The agent of the address
+    /// Resource agent for the virtual IP address
     #[arg(long, default_value = "ocf:systole:vip")]
     agent: String,
     /// Lines for the `totem` section of corosync.conf, such as "detection: fast"
@@ -153,7 +153,7 @@ impl Bench<'_> {
         self.testbed.wait_idle()
     }
 
-    /// Injects a fault on the owner of the address, and waits until another node has it.
+    /// Injects a fault on the owner of the address and waits for the failover.
     fn fault(&mut self, case: Case, name: &str) -> anyhow::Result<()> {
         let testbed = &self.testbed;
         let failover = Failover::watch(testbed);

@@ -38,7 +38,7 @@ impl Memory {
 
 /// The contents of a file in `/proc/PID` for each daemon on a host.
 fn proc_files(testbed: &Testbed, host: &str, name: &str) -> anyhow::Result<Vec<String>> {
-    // A child that is about to execute an agent looks like a daemon, and may be gone by now.
+    // A forked child that has not executed its agent yet looks like a daemon, and may have exited by now.
     let read = |pid| std::fs::read_to_string(format!("/proc/{pid}/{name}")).ok();
     Ok(testbed.daemons(host)?.into_iter().filter_map(read).collect())
 }

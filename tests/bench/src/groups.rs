@@ -1,5 +1,5 @@
-//! Messages of process groups through `libcpg`: the same program with Corosync's library and Corosync, and with
-//! ours and Systole.
+//! Process group messaging through `libcpg`: the same program runs against Corosync and against Systole, each
+//! with its own library.
 
 use std::io;
 use std::net::UdpSocket;
@@ -12,15 +12,15 @@ use nix::sys::socket::{setsockopt, sockopt};
 use serde_json::json;
 use tests_lab::{Bmc, Cluster, Lab, client_libraries, group_program};
 
-/// The time limit for the start of a cluster and for each run.
+/// Timeout for the cluster start and for each run.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The largest datagram of the comparison with plain UDP.
+/// Maximum datagram size in the plain UDP comparison.
 const DATAGRAM: usize = 60_000;
-/// Its receive buffer, in bytes: the largest message has to fit.
+/// UDP receive buffer size, in bytes. The largest message must fit.
 const BUFFER: usize = 8 << 20;
-/// Its receiver stops after so long without a datagram.
+/// The UDP receiver stops after this long without a datagram.
 const SILENCE: Duration = Duration::from_millis(500);
-/// How many round trips are measured, and the pause before each.
+/// Number of round trips to measure, and the pause before each.
 const TRIPS: usize = 21;
 const IDLE: Duration = Duration::from_millis(50);
 
@@ -32,10 +32,10 @@ pub(crate) struct Args {
     /// Sizes of messages, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 1000, 64_000, 1_000_000])]
     sizes: Vec<usize>,
-    /// How long each run takes, in seconds
+    /// Duration of each run, in seconds
     #[arg(long, default_value_t = 3)]
     seconds: u32,
-    /// How often each rate is measured; the median counts
+    /// Number of runs per rate; the median is reported
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
     /// Only with encryption
@@ -46,19 +46,19 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// What serves the program.
+/// The stack that the program runs against.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Server {
     Corosync,
     Systole,
 }
 
-/// What is measured in both clusters.
+/// One measurement for both clusters.
 struct Row {
     what: String,
     corosync: f64,
     systole: f64,
-    /// Whether less is better.
+    /// Whether lower is better.
     is_time: bool,
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a cluster and measures each size: what, whether it is a time, and the figure.
+/// Starts a cluster and measures each size. Each result is a name, whether it is a time, and the value.
 fn measure(
     args: &Args,
     server: Server,
@@ -141,7 +141,7 @@ fn measure(
     };
     let nodes = cluster.nodes();
     let began = Instant::now();
-    // The first run shows that all are there.
+    // The first run confirms that all members have joined.
     loop {
         let all = thread::scope(|scope| {
             let each = nodes
@@ -191,7 +191,7 @@ fn measure(
                 totals[totals.len() / 2],
             ));
         }
-        // A sender may get its own message back before that has been sent to anybody else.
+        // A sender may receive its own message before it has been sent to any other member.
         for (verb, until) in [("trip", "back at the sender"), ("ask", "answered by another")] {
             let group = format!("{verb}-{size}");
             for (at, node) in nodes.iter().enumerate().skip(1) {
@@ -210,12 +210,12 @@ fn measure(
     Ok(figures)
 }
 
-/// What two hosts achieve with plain UDP and messages of one size: no order, no encryption, no daemon.
+/// Baseline of plain UDP between two hosts for one message size: no ordering, encryption or daemon.
 struct Plain {
     size: usize,
-    /// Messages a second.
+    /// Messages per second.
     rate: f64,
-    /// Microseconds until the other host has answered a single message.
+    /// Round-trip time of a single message, in microseconds.
     trip: f64,
 }
 
@@ -240,12 +240,12 @@ fn plain(sizes: &[usize]) -> anyhow::Result<Vec<Plain>> {
     sizes.iter().map(measure).collect()
 }
 
-/// A large message takes several datagrams.
+/// Splits a large message into several datagrams.
 fn send(socket: &UdpSocket, message: &[u8]) -> io::Result<()> {
     message.chunks(DATAGRAM).try_for_each(|part| socket.send(part).map(drop))
 }
 
-/// Receives messages of this size until nothing comes any more.
+/// Receives messages of this size until the read times out.
 fn receive(socket: &UdpSocket, size: usize, mut each: impl FnMut()) {
     let (mut bytes, mut count) = (vec![0; DATAGRAM], 0);
     while let Ok(more) = socket.recv(&mut bytes) {
@@ -272,7 +272,7 @@ fn plain_rate(from: &UdpSocket, to: &UdpSocket, message: &[u8]) -> io::Result<f6
 
 fn plain_trip(from: &UdpSocket, to: &UdpSocket, message: &[u8]) -> anyhow::Result<f64> {
     thread::scope(|scope| {
-        // If an answer cannot be sent, the other side misses it.
+        // The other side detects a reply that could not be sent.
         scope.spawn(|| receive(to, message.len(), || drop(to.send(&[0]))));
         let trip = |_| {
             thread::sleep(IDLE);

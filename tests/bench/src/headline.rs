@@ -1,6 +1,6 @@
 //! The figures of the README: start, failover, resource starts and memory of three nodes.
 //!
-//! Each run uses new hosts, and the stacks take turns. All timeouts have their defaults.
+//! Each run uses new hosts, and the stacks alternate. All timeouts have their defaults.
 
 use std::time::Instant;
 
@@ -14,10 +14,10 @@ use crate::{config, footprint};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each figure is measured
+    /// Number of runs per measurement
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// How many resources are started at once
+    /// Number of resources to start at once
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
     resources: u16,
     #[command(flatten)]

@@ -44,7 +44,7 @@ impl Tool {
     }
 }
 
-/// A program of this name on `PATH` that is not this project's.
+/// Finds a program of this name on `PATH` that is not Systole's.
 fn other_on_path(name: &str) -> anyhow::Result<Option<PathBuf>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|directory| directory.join(name));

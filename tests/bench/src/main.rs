@@ -31,32 +31,32 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use clap::Parser;
 
-/// Measures Systole beside Pacemaker and Corosync on this machine.
+/// Benchmarks Systole against Pacemaker and Corosync on this machine.
 #[derive(Parser)]
 enum Verb {
-    /// Time without writes to PostgreSQL after four faults, beside Patroni. Needs root and postgresql-15
+    /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
     /// Time from a power cut until the fence is confirmed, for each kind of device. Needs root,
     /// ipmitool and the unpacked packages of the end-to-end tests
     Fences(fences::Args),
-    /// Times from fault to recovery, and memory. Needs root and nft (package nftables)
+    /// Recovery times after faults, and memory usage. Needs root and nft (package nftables)
     Figures(figures::Args),
-    /// Messages of process groups, beside Corosync. Needs root, Debian's package corosync, and a build of
+    /// Process group messaging, compared with Corosync. Needs root, Debian's package corosync, and a build of
     /// membership-libraries and tests-xtask
     Groups(groups::Args),
     /// Start, failover, resource starts and memory of three nodes. Needs root and resource-agents
     Headline(headline::Args),
-    /// Start of a large cluster on this machine, and whether it stays together. Needs root
+    /// Startup and stability of a large cluster on this machine. Needs root
     Nodes(nodes::Args),
     /// Speed and memory of the policy engine
     Policy(policy::Args),
     /// Time to preview the change of one resource, by the size of the CIB
     Previews(previews::Args),
-    /// Many remote nodes, and the loss of a cluster node that is connected to some. Needs root
+    /// Many remote nodes, and the loss of one of their connection hosts. Needs root
     Remotes(remotes::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
     Tools(tools::Args),
-    /// Outage of a virtual IP address beside keepalived, for three faults. Needs root and keepalived
+    /// Outage of a virtual IP address after three faults, compared with keepalived. Needs root and keepalived
     Vip(vip::Args),
 }
 
@@ -85,7 +85,7 @@ fn build_systole() -> anyhow::Result<()> {
     let mut build = Command::new(cargo);
     build.args(["build", "--quiet", "-p", "cli-systole", "-p", "membership-libraries"]);
     build.args(["-p", "tests-xtask"]);
-    // `target/PROFILE/tests-bench`; that of the profile `dev` is `debug`.
+    // `target/PROFILE/tests-bench`; the directory of the `dev` profile is `debug`.
     let program = std::env::current_exe().context("cannot find this program")?;
     let directory = program.parent().and_then(|directory| directory.file_name());
     let profile =

@@ -12,19 +12,19 @@ use crate::stack::{Stack, Stacks};
 use crate::steps::{Events, wall_ms};
 use crate::testbed::Testbed;
 
-/// Pacemaker runs eight processes per node. With more nodes than this on a small machine, the
-/// result would mostly show their competition for the CPU.
+/// Pacemaker runs eight processes per node. With more nodes than this on a small machine, the result would
+/// mostly reflect CPU contention.
 const BASELINE_NODES_MAX: usize = 16;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How many nodes; above 16, Pacemaker runs only if --stacks names it
+    /// Number of nodes; above 16, Pacemaker runs only if --stacks names it
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=89))]
     count: u16,
-    /// How many seconds they have to stay together
+    /// Seconds for which the membership must stay stable
     #[arg(long, default_value_t = 60)]
     stay: u64,
-    /// How often each figure is measured
+    /// Number of runs per measurement
     #[arg(long, default_value_t = 1)]
     runs: usize,
     #[command(flatten)]
@@ -81,7 +81,7 @@ fn events(testbed: &Testbed) -> anyhow::Result<Vec<Events>> {
     nodes.filter_map(|node| Events::if_systole(testbed, node).transpose()).collect()
 }
 
-/// Leaves the cluster alone for some time.
+/// Observes the idle cluster for `seconds`.
 fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<()> {
     let stack = testbed.stack;
     let ring = || {

@@ -39,7 +39,7 @@ pub(crate) fn check_packages() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that everything for a running cluster is there.
+/// Checks the prerequisites for running a cluster.
 pub(crate) fn check_daemons() -> anyhow::Result<()> {
     ensure!(Path::new(COROSYNC).exists(), "Debian's package corosync is missing");
     check_packages()

@@ -1,8 +1,8 @@
-//! How fast the policy engine is.
+//! Performance of the policy engine.
 //!
-//! Two kinds of figures: of the steps (parsing, model, plan) within this process, and of whole
-//! `crm_simulate` processes. All times are processor time, so that a busy machine matters little.
-//! Pacemaker's `crm_simulate` does the same work in between, as the baseline.
+//! Measures the phases (parsing, model, plan) within this process, and whole `crm_simulate` processes. All
+//! times are CPU time, so load on the machine has little effect. Pacemaker's `crm_simulate` runs in
+//! alternation as the baseline.
 
 pub(crate) mod shape;
 pub(crate) mod usage;
@@ -38,18 +38,18 @@ const SHAPES: [Shape; 5] = {
 };
 /// Sizes of the growth table.
 const GROWTH: [usize; 6] = [100, 200, 400, 800, 1600, 3200];
-/// What whole processes are asked to do: plan, and plan and pretend to carry it out.
+/// `crm_simulate` modes: plan only, and plan with simulated execution.
 const MODES: [&str; 2] = ["-R", "-S"];
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each figure is measured; the median counts
+    /// Number of runs per measurement; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
-    /// Measure the CIBs (*.xml) of this folder instead of generated ones
+    /// Measure the CIBs (*.xml) in this directory instead of generated ones
     #[arg(long, value_name = "FOLDER")]
     cibs: Option<PathBuf>,
-    /// Write the generated CIBs into this folder and keep them
+    /// Write the generated CIBs to this directory and keep them
     #[arg(long, value_name = "FOLDER", conflicts_with = "cibs")]
     keep: Option<PathBuf>,
     /// Do not run Pacemaker's crm_simulate
@@ -80,16 +80,16 @@ impl Case {
     }
 }
 
-/// Figures of one CIB.
+/// Measurements for one CIB.
 struct Figures {
-    /// Ours, for each of [`MODES`].
+    /// Systole's usage, for each of [`MODES`].
     processes: Vec<Usage>,
-    /// The other program's, if there is one.
+    /// The baseline's usage, if it was run.
     others: Vec<Usage>,
     parse: Duration,
     validate: Duration,
     model: Duration,
-    /// The model of the next CIB, if only the status has changed: what the DC needs for each event.
+    /// Time to rebuild the model after a status-only change, which the DC does for each event.
     next_model: Duration,
     plan: Duration,
 }
@@ -158,21 +158,21 @@ fn generate(folder: &Path, shapes: &[Shape]) -> anyhow::Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// No further run of the other program is begun after this much of its processor time.
+/// No further baseline run starts once the baseline has used this much CPU time.
 const OTHER_MAX: Duration = Duration::from_secs(5);
 
 struct Bench {
     programs: Programs,
     runs: usize,
-    /// The other program does not get larger CIBs.
+    /// The baseline is skipped for larger CIBs.
     other_bytes_max: u64,
     /// The first of [`MODES`], or all of them.
     other_modes: &'static [&'static str],
 }
 
 impl Bench {
-    /// Whole processes, ours and the other program in turns. The other one is slow: it runs as
-    /// often as [`OTHER_MAX`] allows.
+    /// Measures whole processes, alternating with the baseline. The baseline is slow, so [`OTHER_MAX`] limits
+    /// its runs.
     fn processes(&self, cases: &[Case], other: Option<&Tool>) -> anyhow::Result<Vec<Figures>> {
         let mut all = Vec::new();
         for case in cases {
@@ -207,7 +207,7 @@ impl Bench {
         Ok(all)
     }
 
-    /// The steps, within this process.
+    /// Measures the phases within this process.
     fn steps(&self, cases: &[Case], figures: &mut [Figures]) -> anyhow::Result<()> {
         for (case, figures) in cases.iter().zip(figures) {
             let text = std::fs::read_to_string(&case.path)?;
@@ -234,7 +234,7 @@ impl Bench {
         Ok(())
     }
 
-    /// All CIBs of a folder together, and the slowest of them.
+    /// Reports the total for all CIBs in a directory, and the slowest ones.
     fn folder(&self, folder: &Path, json: bool) -> anyhow::Result<()> {
         let mut paths: Vec<PathBuf> = std::fs::read_dir(folder)
             .with_context(|| format!("read {}", folder.display()))?
@@ -271,7 +271,7 @@ impl Bench {
     }
 }
 
-/// The time to plan for: the one that the CIB was written at.
+/// The time to plan for: when the CIB was written.
 fn time_of(doc: &Doc) -> Time {
     let written = doc.root().attr("execution-date").and_then(cib_model::scan_int);
     Time::from_epoch(written.unwrap_or(1_700_000_000))
@@ -292,7 +292,7 @@ fn median(values: impl Iterator<Item = Duration>) -> Duration {
     values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
-/// Times added up; the largest of memories.
+/// Sums the times and takes the maximum of the peak memory.
 fn sum(figures: &[Figures]) -> Figures {
     let usage = |pick: fn(&Figures) -> &[Usage]| {
         (0..MODES.len())
@@ -319,7 +319,7 @@ fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-/// Megabytes (of 10⁶ bytes) a second.
+/// Megabytes (10⁶ bytes) per second.
 fn speed(bytes: u64, time: Duration) -> f64 {
     bytes as f64 / 1e6 / time.as_secs_f64().max(1e-9)
 }

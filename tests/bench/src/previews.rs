@@ -1,5 +1,5 @@
-//! Processor time of dry runs that change one resource, on CIB files of several sizes. It has to grow
-//! linearly. The console's previews call the same functions as `node standby`.
+//! CPU time of dry runs that change one resource, on CIB files of several sizes. The time must grow linearly.
+//! The console's previews call the same functions as `node standby`.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ pub(crate) struct Args {
     /// The numbers of resources
     #[arg(long, value_delimiter = ',', default_value = "500,1000,2000,4000")]
     resources: Vec<usize>,
-    /// How often each figure is measured; the median counts
+    /// Number of runs per measurement; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
     /// Print JSON instead of a table

@@ -1,5 +1,5 @@
-//! Many remote nodes: how soon they run resources, and how soon the cluster recovers from the loss
-//! of a cluster node that was connected to a third of them.
+//! Many remote nodes: the time until they run resources, and the recovery time after losing the connection
+//! host of a third of them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,11 +22,10 @@ const BASELINE_REMOTES_MAX: usize = 50;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How many remote nodes, each with two resources; above 50, Pacemaker runs only if --stacks
-    /// names it
+    /// Number of remote nodes, each with two resources; above 50, Pacemaker runs only if --stacks names it
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=500))]
     count: u32,
-    /// How often each figure is measured
+    /// Number of runs per measurement
     #[arg(long, default_value_t = 1)]
     runs: usize,
     #[command(flatten)]
@@ -144,7 +143,7 @@ fn is_complete(status: &Status, count: u32) -> bool {
     })
 }
 
-/// When each resource was started on the remote nodes.
+/// The start time of each resource on the remote nodes.
 fn starts(testbed: &Testbed, node: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let text = testbed.run(node, &["cibadmin", "--query", "--scope", "status"])?;
     let doc = cib_xml::Doc::parse(&text)?;

@@ -8,7 +8,7 @@ use crate::stack::Stack;
 
 /// A quantity that was measured several times.
 struct Figure {
-    /// The name of what was measured.
+    /// The name of the measured stack.
     stack: &'static str,
     name: String,
     /// `s`, `KiB` or `MiB`; empty for a count.
@@ -24,7 +24,6 @@ impl Figure {
         values
     }
 
-    /// The middle value, or the mean of the two in the middle.
     fn median(&self) -> Option<f64> {
         let values = self.sorted();
         let middle = values.len() / 2;
@@ -44,14 +43,13 @@ impl Figure {
     }
 }
 
-/// The results.
 #[derive(Default)]
 pub(crate) struct Report {
     figures: Vec<Figure>,
 }
 
 impl Report {
-    /// Adds a value to a stack's figure of this name. Figures of the same name stay together.
+    /// Adds a value to a stack's figure of this name. Figures of the same name are kept adjacent.
     pub(crate) fn add(
         &mut self,
         stack: impl Into<&'static str>,
@@ -108,7 +106,7 @@ impl Report {
         text
     }
 
-    /// The same with all values: Systole's in `figures`, the others in `baseline`.
+    /// JSON with all values: Systole's in `figures`, the others in `baseline`.
     fn json(&self) -> Value {
         let figure = |figure: &Figure| {
             json!({

@@ -48,7 +48,7 @@ impl Stacks {
         }
     }
 
-    /// The same, but above a size of `baseline_max` Pacemaker runs only on request.
+    /// Like `selected`, but above a size of `baseline_max` Pacemaker runs only on request.
     pub(crate) fn selected_for(&self, size: usize, baseline_max: usize) -> Vec<Stack> {
         if self.stacks.is_empty() && size > baseline_max {
             eprintln!("no Pacemaker baseline above a count of {baseline_max}; see --stacks");

@@ -10,12 +10,12 @@ use tests_lab::Cluster;
 use crate::stack::Stack;
 use crate::testbed::Testbed;
 
-/// A connection from the machine to the daemon of a node.
+/// Connects to a node's daemon from outside the lab's hosts.
 pub(crate) fn client_of(cluster: &Cluster, node: &str) -> anyhow::Result<Client> {
     Ok(Client::connect_to(&cluster.root(node)?.join("run/systole/systole.sock"))?)
 }
 
-/// Receives events of a node's daemon from now on.
+/// Collects the events of a node's daemon from the time of subscription.
 pub(crate) struct Events(Arc<Mutex<Vec<Event>>>);
 
 /// The steps of a failover, in this order.
@@ -44,13 +44,13 @@ impl Events {
         Ok(Self(events))
     }
 
-    /// How often the node has formed a new ring.
+    /// The number of new rings that the node has formed.
     pub(crate) fn alarms(&self) -> usize {
         let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         events.iter().filter(|e| matches!(e.kind, EventKind::Gathering { .. })).count()
     }
 
-    /// When each of [`STEPS`] of `lost`'s failover was, in milliseconds after `since_ms`.
+    /// The time of each of the [`STEPS`] of `lost`'s failover, in milliseconds after `since_ms`.
     pub(crate) fn steps(&self, since_ms: u64, lost: &str, resource: &str) -> [Option<u64>; 4] {
         let events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut steps = [None; 4];
@@ -72,7 +72,7 @@ impl Events {
     }
 }
 
-/// Milliseconds since the epoch, as events have them.
+/// Milliseconds since the epoch, as in event timestamps.
 pub(crate) fn wall_ms() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)

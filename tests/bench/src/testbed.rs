@@ -102,7 +102,7 @@ impl Testbed {
         Ok(self.spawn(node, &["sh", "-c", &format!("exec >>/proc/1/fd/1 2>&1; {start}")])?)
     }
 
-    /// Brings a fenced node back, once no fence agent can switch it off again.
+    /// Restarts a fenced node, once no fence agent can power it off again.
     pub(crate) fn rejoin(&self, node: &str) -> anyhow::Result<()> {
         let survivor = self.another(&[node]);
         let runs_agent = |host: &String| {

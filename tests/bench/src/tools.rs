@@ -26,10 +26,10 @@ use times::{Times, ms};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each tool is run
+    /// Number of runs per tool
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
-    /// How many changes are made for each figure
+    /// Number of changes per measurement
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(100..))]
     changes: u32,
     /// Sizes of the CIBs that are changed, in kB
@@ -132,7 +132,7 @@ fn print_tools(title: &str, tools: &[Times]) {
     println!();
 }
 
-/// Bytes of a CIB of about 8 MB, and the milliseconds of the steps of taking it in.
+/// The size in bytes of a CIB of about 8 MB, and the milliseconds for each phase of loading it.
 fn read_large() -> anyhow::Result<[f64; 4]> {
     let shape = Shape {
         nodes: 16,

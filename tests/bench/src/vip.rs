@@ -1,7 +1,7 @@
-//! The virtual IP address beside keepalived's: how long clients go without it after a fault.
+//! Compares the virtual IP address with keepalived's: client downtime after a fault.
 //!
-//! Three nodes have two networks. Clients are on the first, where the faults happen. Systole's ring
-//! uses both, and VRRP the first, as is usual for each. Every measurement has new hosts.
+//! Three nodes have two networks. Clients are on the first, where the faults happen. Systole's ring uses both
+//! and VRRP uses the first, as is usual for each. Every measurement has new hosts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ const AFTERWARDS: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each figure is measured
+    /// Number of runs per measurement
     #[arg(long, default_value_t = 5)]
     runs: u32,
     /// Seconds between keepalived's advertisements; 1 is its default

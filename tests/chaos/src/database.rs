@@ -1,6 +1,7 @@
-//! Random faults, one after another, on a database with concurrent writers.
+//! Sequential random faults on a database with concurrent writers.
 //!
-//! After each, full redundancy has to return without any command, and every acknowledged row has to be there.
+//! After each fault, full redundancy must return without intervention, and every acknowledged row must be
+//! present.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ enum Fault {
     KillDaemon,
     Standby,
     Switchover,
-    /// The primary loses power, and another node does while that one is being replaced.
+    /// The primary loses power, and a second node loses power during the failover.
     TwoPowerCuts,
     /// All nodes lose power.
     Blackout,
@@ -69,7 +70,7 @@ fn inject(db: &Database, fault: Fault, node: &str, random: &mut Random) -> anyho
             db.power_off(node)?;
             std::thread::sleep(Duration::from_millis(random.below_u64(1500)));
             db.power_off(other)?;
-            // Without quorum, nobody fences them and switches them on.
+            // Without quorum, no node fences them and powers them back on.
             db.power_on_nodes()?;
         }
         Fault::Blackout => {
@@ -95,7 +96,7 @@ pub fn database_faults(hosts: usize, count: u64, seed: u64) -> anyhow::Result<()
         let node = if random.chance(3) { random.pick(db.nodes()) } else { &primary }.clone();
         let (since, role) = (Instant::now(), if node == primary { "primary" } else { "standby" });
         inject(&db, fault, &node, &mut random)?;
-        // A fault must have been noticed before the state after it can be judged.
+        // Let the cluster detect the fault before checking the recovery.
         std::thread::sleep(Duration::from_secs(1));
         db.wait_formed();
         db.settle();

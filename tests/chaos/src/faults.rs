@@ -1,9 +1,8 @@
-//! Faults: drawn from a seed, written as text, and parsed.
+//! Fault scripts: generation from a seed, formatting and parsing.
 //!
-//! A list of faults is a text file: first the cluster (`hosts 3 boot 1000`, followed by
-//! `unfencing` if its nodes need that), then one fault per line,
-//! with its start and duration in milliseconds:
-//! `at 1200 for 800 stop-daemon node2`. Lines that begin with `#` are comments.
+//! A script is a text file: first the cluster (`hosts 3 boot 1000`, followed by `unfencing` if its nodes
+//! require it), then one fault per line, with its start and duration in milliseconds: `at 1200 for 800
+//! stop-daemon node2`. Lines that begin with `#` are comments.
 
 use std::fmt::{self, Display};
 use std::str::FromStr;
@@ -12,9 +11,9 @@ use crate::random::Random;
 
 /// Names of the resources whose activity is recorded, without the clone.
 pub(crate) const RESOURCES: [&str; 6] = ["alpha", "beta", "gamma", "first", "second", FRONT];
-/// The one that is colocated with the promoted instance of [`ROLES`], and ordered after its promotion.
+/// The resource that is colocated with the promoted instance of [`ROLES`], and ordered after its promotion.
 pub(crate) const FRONT: &str = "front";
-/// The one that migrates.
+/// The resource that supports live migration.
 pub(crate) const MIGRATES: &str = "gamma";
 /// A clone with one promoted instance, and the name under which its promotion is recorded.
 pub(crate) const ROLES: &str = "roles";
@@ -22,7 +21,7 @@ pub(crate) const PROMOTED: &str = "roles.promoted";
 /// The resource that an operator creates and deletes.
 pub(crate) const EXTRA: &str = "extra";
 
-/// The actions of all agents, of those of [`ROLES`], and of those of [`MIGRATES`].
+/// The actions of all agents, of the agent of [`ROLES`], and of the agent of [`MIGRATES`].
 const ACTIONS: [&str; 3] = ["start", "stop", "monitor"];
 const ROLE_ACTIONS: [&str; 6] = ["start", "stop", "monitor", "promote", "demote", "notify"];
 /// The actions during which a daemon may be killed.
@@ -53,7 +52,7 @@ fn actions(resource: &str) -> &'static [&'static str] {
     }
 }
 
-/// A number of a host, from 1.
+/// A 1-based host number.
 pub(crate) type Host = usize;
 
 /// The host's name in the lab.
@@ -61,21 +60,21 @@ pub(crate) fn host_name(host: Host) -> String {
     format!("node{host}")
 }
 
-/// How a fence device or an agent misbehaves.
+/// The failure mode of a fence device or an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// It reports a failure.
+    /// Reports a failure.
     Fails,
-    /// It does not respond while the fault lasts.
+    /// Does not respond while the fault lasts.
     Hangs,
-    /// It takes a second for each request.
+    /// Takes a second per request.
     Slow,
 }
 
 /// An operator's command. It is undone at the end of the fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Gives a resource another parameter.
+    /// Changes a parameter of a resource.
     Update(String),
     /// Puts a node in standby.
     Standby(Host),
@@ -114,17 +113,17 @@ pub enum Kind {
     Split(Vec<Vec<Host>>),
     /// The second host does not receive datagrams from the first.
     OneWay(Host, Host),
-    /// The host receives nothing from the others, but is heard.
+    /// One-way loss: the host can send but not receive.
     Deaf(Host),
-    /// The host hears the others, but none of them receives anything from it.
+    /// One-way loss: the host can receive but not send.
     Mute(Host),
     /// The cable is unplugged and plugged in again.
     Flap(Host),
     /// This percentage of packets is lost, in both directions.
     Lose(Host, u8),
-    /// What the host sends is delayed by up to so many milliseconds.
+    /// Outgoing packets are delayed by up to this many milliseconds.
     Jitter(Host, u16),
-    /// The wall clock of the host is set forward or back by so many seconds.
+    /// The host's wall clock is stepped by this many seconds.
     Clock(Host, i32),
     /// The fence device of a host misbehaves.
     Device(Host, Trouble),
@@ -132,20 +131,17 @@ pub enum Kind {
     Agent(String, String, Host, Trouble),
     /// The disk with the CIB is full.
     FillDisk(Host),
-    /// Other processes use all processor time.
+    /// Other processes saturate the CPU.
     Hog(Host),
     /// An operator's command.
     Operator(Command),
 }
 
-/// A fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// When it begins, counted from when everything runs.
+    /// Start time, relative to when all resources are running.
     pub at_ms: u64,
-    /// How long it lasts.
     pub for_ms: u64,
-    /// What it is.
     pub kind: Kind,
 }
 
@@ -154,20 +150,19 @@ pub struct Fault {
 pub struct Script {
     /// The number of hosts.
     pub hosts: usize,
-    /// How long a host takes to boot.
+    /// Boot time of a host.
     pub boot_ms: u64,
     /// Whether a storage switch is fenced together with the power, so that nodes have to be unfenced.
     pub unfencing: bool,
-    /// The faults.
     pub faults: Vec<Fault>,
 }
 
 impl Script {
-    /// The script of a seed.
+    /// Generates the script for a seed.
     pub fn draw(hosts: usize, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let boot_ms = *random.pick(&[0, 300, 1000, 3000]);
-        // In half of the rounds all faults hit one host: then no other one may be fenced.
+        // In half of the rounds all faults hit one host, so no other host may be fenced.
         let focus = random.chance(2).then(|| random.below(hosts) + 1);
         let most = *random.pick(&[4, 4, 9, 18]);
         let count = 2 + random.below(most);
@@ -177,8 +172,8 @@ impl Script {
         Self { hosts, boot_ms, unfencing: random.chance(2), faults }
     }
 
-    /// Pauses of one host, from a short one to the longest that the others have to tolerate, each
-    /// after the cluster has settled again. `host` counts from 1; `whole` also stops its agents.
+    /// Pauses of one host, from a short one to the longest that the others must tolerate, each after the
+    /// cluster has settled again. `host` is 1-based; `whole` also stops its agents.
     pub fn pauses(hosts: usize, host: Host, whole: bool) -> Self {
         let kind = if whole { Kind::Freeze(host) } else { Kind::StopDaemon(host) };
         let mut at_ms = 0;
@@ -243,7 +238,7 @@ fn draw_kind(random: &mut Random, hosts: usize, focus: Option<Host>) -> Kind {
     }
 }
 
-/// Separates one host, or makes two or three random groups.
+/// Isolates one host, or forms two or three random groups.
 fn draw_split(random: &mut Random, hosts: usize, host: Host, alone: bool) -> Kind {
     let count = if alone { 1 } else { 2 + random.below(2) };
     let mut groups = vec![Vec::new(); count];
@@ -351,7 +346,7 @@ impl Display for Script {
     }
 }
 
-/// Parses the words of a line; hosts must exist.
+/// Parses the tokens of a line; hosts must exist.
 struct Words<'a> {
     words: std::str::SplitWhitespace<'a>,
     hosts: usize,

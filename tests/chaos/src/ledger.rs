@@ -1,39 +1,36 @@
-//! The evidence: the ledger that agents keep outside of the hosts, the power log, and the
-//! partitions of the network. Times are in microseconds of the machine's clock.
+//! Evidence for the invariant checks: the ledger that agents write outside the hosts, the power log, and the
+//! network partitions. Times are in microseconds of the machine's clock.
 
 use std::ops::Range;
 
 /// A line of the ledger.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// When: before a start takes effect, and after a stop or a fence has.
+    /// Taken before a start takes effect, and after a stop or a fence has taken effect.
     pub at_us: u64,
     /// The host the agent ran on.
     pub host: String,
     /// Identifies this boot of the host.
     pub boot: String,
-    /// What the agent did.
     pub what: What,
 }
 
 /// An agent's action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
-    /// It started a resource that was not active.
+    /// Started a resource that was not active.
     Start {
-        /// Which one.
         resource: String,
-        /// The parameter it was given.
+        /// The resource's parameter value.
         value: String,
     },
-    /// It was called to stop a resource, active or not.
+    /// Stopped a resource, active or not.
     Stop {
-        /// Which one.
         resource: String,
-        /// The parameter it was given.
+        /// The resource's parameter value.
         value: String,
     },
-    /// It got a result from a fence device.
+    /// Received a result from a fence device.
     Fence {
         /// The host to fence.
         target: String,
@@ -42,23 +39,20 @@ pub enum What {
         /// Whether the device reported success.
         done: bool,
     },
-    /// It switched a host's access to the storage.
+    /// Switched a host's access to the storage.
     Fabric {
-        /// The host.
         target: String,
-        /// Whether it was unfenced.
+        /// Whether the host was unfenced.
         on: bool,
     },
-    /// It was called for a demotion or a notification.
+    /// A demotion or a notification.
     Call {
-        /// The resource.
         resource: String,
         /// `demote`, `pre-promote`, `post-stop`, ...
         action: String,
     },
-    /// Its child process was still at work after the next call of the agent.
+    /// A child process was still running after the next call of the agent.
     Late {
-        /// The resource.
         resource: String,
         /// The child's action.
         action: String,
@@ -68,9 +62,7 @@ pub enum What {
 /// A host's power was switched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Power {
-    /// When this was done.
     pub at_us: u64,
-    /// Which host.
     pub host: String,
     /// The new state.
     pub on: bool,
@@ -78,14 +70,13 @@ pub struct Power {
     pub by_device: bool,
 }
 
-/// A partition of the network, complete in both directions.
+/// A network partition that blocks both directions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cut {
-    /// When it was complete.
+    /// Time at which the partition was fully in effect.
     pub from_us: u64,
-    /// When it began to end.
+    /// Time at which healing began.
     pub to_us: u64,
-    /// The groups.
     pub groups: Vec<Vec<String>>,
 }
 
@@ -96,29 +87,25 @@ impl Cut {
     }
 }
 
-/// How an activity ended.
+/// The end of a resource's active period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It has not ended.
+    /// Still active.
     Open,
-    /// It was stopped at this time.
+    /// Stopped at this time.
     Stopped(u64),
     /// The host lost its power at this time.
     PowerLost(u64),
 }
 
-/// An activity: a resource ran on a host for some time.
+/// A period during which a resource was active on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tenure {
-    /// The resource.
     pub resource: String,
-    /// The parameter with which it was started.
+    /// The parameter value at the start.
     pub value: String,
-    /// The host on which it ran.
     pub host: String,
-    /// Since when.
     pub from_us: u64,
-    /// Until when, and why.
     pub end: End,
 }
 
@@ -176,8 +163,8 @@ enum Step<'a> {
 }
 
 impl Evidence {
-    /// The activities of the resources `names`, by start, and violations: stops with other
-    /// parameters than those of the start.
+    /// Returns the active periods of the resources `names`, sorted by start, and violations: stops whose
+    /// parameters differ from the start's.
     pub fn tenures(&self, names: &[&str]) -> (Vec<Tenure>, Vec<String>) {
         let entries = self.entries.iter().map(|entry| (entry.at_us, Step::Entry(entry)));
         let off = self.power.iter().filter(|event| !event.on);
@@ -246,10 +233,10 @@ impl Evidence {
         found
     }
 
-    /// Invariant 2: resources of a lost host are started elsewhere only after its fence.
+    /// Invariant 2: resources of a lost host are started elsewhere only after it is fenced.
     ///
-    /// A host is lost while it has no power. A host in another partition is lost as well, because
-    /// nobody can know what it has stopped since.
+    /// A host is lost while it has no power. A host in another partition is lost as well, because the other
+    /// hosts cannot know what it has stopped since.
     pub fn nothing_starts_before_the_fence(&self, names: &[&str]) -> Vec<String> {
         let (tenures, _) = self.tenures(names);
         let mut found = Vec::new();
@@ -265,7 +252,7 @@ impl Evidence {
                 }
                 End::Stopped(at) => self.cut_off(&old.host, at, new),
             };
-            // If the old one is still active when the new one starts, that is another violation.
+            // Overlapping active periods are reported as a different violation.
             if let Some(lost_at) = lost_at.filter(|_| old.to_us() <= new.from_us)
                 && !self.fenced(&old.host, lost_at, new.from_us)
             {
@@ -288,7 +275,7 @@ impl Evidence {
         boots.map(|event| event.at_us).any(|at| during_us.contains(&at))
     }
 
-    /// Since when the starting host could not learn of the stop at `stopped_us`.
+    /// The start of the partition that kept the starting host from learning of the stop at `stopped_us`.
     fn cut_off(&self, host: &str, stopped_us: u64, new: &Tenure) -> Option<u64> {
         let during = |cut: &&Cut| {
             cut.from_us < stopped_us && new.from_us < cut.to_us && cut.parts(host, &new.host)
@@ -312,13 +299,13 @@ impl Evidence {
         wrong.into_iter().map(|text| text.replacen(' ', " invariant 8: ", 1)).collect()
     }
 
-    /// How often fence devices switched a host off.
+    /// The number of times that fence devices powered a host off.
     pub fn fences_of(&self, host: &str) -> usize {
         let cuts = self.power.iter().filter(|event| !event.on && event.by_device);
         cuts.filter(|event| event.host == host).count()
     }
 
-    /// Where a resource is active at the end, with the parameter of its start.
+    /// The hosts on which a resource is active at the end, each with the parameter value of its start.
     pub fn active(&self, resource: &str) -> Vec<(String, String)> {
         let (tenures, _) = self.tenures(&[resource]);
         let open = tenures.into_iter().filter(|tenure| tenure.end == End::Open);
@@ -326,7 +313,7 @@ impl Evidence {
     }
 }
 
-/// A time as in the ledger, and similar to those in the hosts' logs.
+/// Formats a time as in the ledger, similar to the timestamps in the hosts' logs.
 pub(crate) fn time(at_us: u64) -> String {
     format!("{}.{:06}", at_us / 1_000_000, at_us % 1_000_000)
 }

@@ -1,29 +1,29 @@
 //! Random faults on real daemons: `cargo xtask chaos`.
 //!
-//! Each round creates a cluster in the lab with resources whose agent keeps a ledger outside of the
-//! hosts, injects a list of faults, ends them, and waits until everything runs again. These
-//! invariants are checked (numbered as in ARCHITECTURE.md; 8 and up are specific to this crate):
+//! Each round creates a cluster in the lab with resources whose agent writes a ledger outside the hosts,
+//! injects a list of faults, clears them, and waits until all resources run again. These invariants are
+//! checked (numbered as in ARCHITECTURE.md; 8 and up are specific to this crate):
 //!
 //! - 1: a resource is active on at most one host ([`Evidence::at_most_one_active`]);
 //! - 2: resources of a lost host start elsewhere only after a device has confirmed its fence
 //!   ([`Evidence::nothing_starts_before_the_fence`]);
 //! - 4: every acknowledged change is present on all nodes at the end;
-//! - 5: everything runs again within a time limit, and nobody is fenced without need (see
+//! - 5: all resources run again within a time limit, and no node is fenced unnecessarily (see
 //!   [`need::fences_allowed`]);
 //! - 7: no daemon panics;
 //! - 8: a stop gets the parameters of its start ([`Evidence::stops_get_what_starts_got`]);
 //! - 9: the dependent of a promotable clone runs only where and while it is promoted, promotions are
-//!   announced, and hosts are unfenced before they start resources (`order.rs`);
-//! - 10: no child process of an agent is at work after the agent's next call
+//!   notified, and hosts are unfenced before they start resources (`order.rs`);
+//! - 10: no child process of an agent is still running after the agent's next call
 //!   ([`Evidence::no_action_outlives_its_call`]).
 //!
-//! A seed determines the faults ([`Script::draw`]) but not the timing of the daemons, so the
-//! outcome may differ. A failing list is shortened by trying parts of it ([`shrink`]).
+//! A seed determines the faults ([`Script::draw`]) but not the timing of the daemons, so the outcome may
+//! differ. A failing list is minimized by trying subsets of it ([`shrink`]).
 //!
-//! Another kind of run separates two nodes again and again ([`split`]): exactly one has to survive.
-//! A third one injects faults into a database while clients write ([`database_faults`]).
+//! A second mode repeatedly partitions two nodes ([`split`]): exactly one must survive. A third injects
+//! faults into a database while clients write ([`database_faults`]).
 //!
-//! Drawing, parsing, checking and shrinking are pure; the rest needs root.
+//! Generation, parsing, checking and shrinking are pure; the rest needs root.
 
 #![forbid(unsafe_code)]
 

@@ -49,7 +49,7 @@ fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
             options.keep_all = true;
             continue;
         }
-        // Each host is paused, with its agents and without, and has to be back in time.
+        // Each host is paused, with and without its agents, and must rejoin in time.
         if arg == "--pauses" {
             options.pauses = true;
             continue;
@@ -59,7 +59,7 @@ fn options(mut args: impl Iterator<Item = String>) -> anyhow::Result<Options> {
         match arg.as_str() {
             "--minutes" => options.minutes = Some(number()?),
             "--rounds" => options.rounds = Some(number()?),
-            // Two nodes lose each other so many times, and one of them has to survive each time.
+            // Two nodes are partitioned this many times, and one of them must survive each time.
             "--splits" => options.splits = Some(number()?),
             "--database" => options.database = Some(number()?),
             "--hosts" => {
@@ -136,7 +136,7 @@ fn tell(round: u64, seed: u64, script: &Script, report: &Report) {
     }
 }
 
-/// Searches for a shorter list that still fails, and stores it in the round's folder.
+/// Searches for a shorter list that still fails, and stores it in the round's directory.
 fn shorten(script: &Script, tries: usize, folder: &Path) -> anyhow::Result<()> {
     let scratch = folder.join("shorter");
     let shorter =
@@ -206,7 +206,7 @@ fn chaos(options: &Options) -> anyhow::Result<bool> {
     Ok(total.failed == 0)
 }
 
-/// The lowest, the middle and the highest of some times.
+/// Formats the minimum, median and maximum.
 fn spread(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let Some(last) = times.len().checked_sub(1) else { return "never".to_owned() };

@@ -1,25 +1,23 @@
-//! Decides which fences were needed (invariant 5, "nobody is fenced without need").
+//! Decides which fences are justified (invariant 5: no node is fenced unnecessarily).
 //!
-//! Each fault has suspects: hosts that the others may consider lost or broken because of it. A
-//! suspect may be fenced twice for each of its faults, because the first fence may hit the host
-//! after it has rebooted, or the host may be back before the fault is over. Each outage of a
-//! flapping cable counts as another fault. No other host may be fenced. But if the hosts that are
-//! not suspects have no majority, they may consider each other lost as well: then all hosts are
-//! suspects, and only the total is limited.
+//! Each fault has suspects: hosts that the others may consider lost or broken because of it. A suspect may be
+//! fenced twice per fault, because the first fence may hit the host after it has rebooted, or the host may be
+//! back before the fault is over. Each outage of a flapping cable counts as another fault. No other host may
+//! be fenced. But if the remaining hosts have no majority, they may consider each other lost as well: then
+//! all hosts are suspects, and only the total is limited.
 //!
-//! A pause or a partition that is over in time, with nothing else going on, is no reason to fence
-//! anybody. Neither are a busy host, a link that loses a third of its packets or delays them, and a
-//! clock that is set, however long.
+//! A sufficiently short pause or partition without a concurrent fault never justifies fencing. Neither do CPU
+//! load, a link that delays packets or loses a third of them, or a clock step, regardless of duration.
 
 use crate::faults::{Command, Fault, Host, Kind, OUTAGE_MS, Script};
 
 /// The number of fences of a suspect for one fault.
 const PER_FAULT: usize = 2;
 
-/// The time between two faults after which the first one no longer matters.
+/// Faults at least this far apart are independent.
 const APART_MS: u64 = 4_000;
 
-/// The loss of packets that never makes a host a suspect.
+/// The highest packet loss that never makes a host a suspect.
 const LOSS_PERCENT_MAX: u8 = 30;
 
 /// The hosts that may be fenced because of a fault.
@@ -51,13 +49,12 @@ fn suspects(kind: &Kind, hosts: usize) -> Vec<Host> {
     }
 }
 
-/// How long a host may be out of reach without being fenced: the token timeout, less the time that a
-/// host takes to return.
+/// How long a host may be unreachable without being fenced: the token timeout minus the time to rejoin.
 fn patience_ms(hosts: usize) -> u64 {
     2_350 + 650 * (hosts as u64 - 2)
 }
 
-/// Whether a host only gets slower, so that the others never have to consider it lost.
+/// Whether the fault only slows a host down, so that the others never have to declare it lost.
 fn is_slow(kind: &Kind) -> bool {
     matches!(kind, Kind::Hog(_) | Kind::Jitter(..) | Kind::Lose(_, ..=LOSS_PERCENT_MAX))
 }
@@ -94,7 +91,6 @@ pub struct Allowed {
     pub all: usize,
 }
 
-/// How often hosts may be fenced.
 pub fn fences_allowed(script: &Script) -> Allowed {
     let hosts = 1..=script.hosts;
     let mut causes: Vec<(usize, Vec<Host>)> = script

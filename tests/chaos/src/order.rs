@@ -43,8 +43,8 @@ impl Evidence {
         })
     }
 
-    /// Invariant 9: nothing starts on a host that has never been unfenced, or that has booted since it
-    /// was cut off from the storage. A host that is being fenced may still carry out earlier orders.
+    /// Invariant 9: no resource starts on a host that has never been unfenced, or that has booted since it
+    /// was cut off from the storage. A host that is being fenced may still execute earlier requests.
     pub fn only_unfenced_hosts_start_resources(&self) -> Vec<String> {
         self.violations(|entry| {
             let What::Start { resource, .. } = &entry.what else { return None };
@@ -62,7 +62,7 @@ impl Evidence {
         self.access(host, u64::MAX).is_some_and(|(_, on)| on)
     }
 
-    /// Invariant 10: no process of an action is still at work after the next call of its agent.
+    /// Invariant 10: no process of an action is still running after the next call of its agent.
     pub fn no_action_outlives_its_call(&self) -> Vec<String> {
         self.violations(|entry| {
             let What::Late { resource, action } = &entry.what else { return None };
@@ -74,7 +74,7 @@ impl Evidence {
         })
     }
 
-    /// When a host's access to the storage was last switched, and whether on.
+    /// The time and the new state of the last switch of a host's storage access.
     fn access(&self, host: &str, before_us: u64) -> Option<(u64, bool)> {
         self.last_before(before_us, |entry| match &entry.what {
             What::Fabric { target, on } if target == host => Some((entry.at_us, *on)),

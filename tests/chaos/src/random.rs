@@ -1,6 +1,5 @@
-//! Numbers from a seed (SplitMix64): the same on every machine.
+//! A seeded PRNG (SplitMix64) that gives the same sequence on every machine.
 
-/// A source of numbers.
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -30,7 +29,7 @@ impl Random {
         self.below_u64(of) == 0
     }
 
-    /// A random element of a list that is not empty.
+    /// A random element of a non-empty list.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }

@@ -1,4 +1,4 @@
-//! A round: a new cluster, faults, their end, and the final checks.
+//! One round: start a cluster, inject faults, clear them, and run the final checks.
 
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -14,7 +14,7 @@ use crate::ledger::Evidence;
 use crate::need::fences_allowed;
 use crate::stage::{EVERYWHERE, Stage, keep_mounts_private, undo};
 
-/// Time limit until everything runs, at the start and after the last fault.
+/// Timeout for all resources to run, at the start and after the last fault.
 pub(crate) const SETTLE: Duration = Duration::from_secs(90);
 /// The polling interval.
 pub(crate) const LOOK: Duration = Duration::from_millis(250);
@@ -34,33 +34,33 @@ const RETURN_MAX: Duration = Duration::from_secs(1);
 pub struct Report {
     /// The violations, in order.
     pub violations: Vec<String>,
-    /// What took longer than it should. A busy machine may be the reason.
+    /// Exceeded time limits. Load on the machine may be the cause.
     pub slow: Vec<String>,
     /// The number of fences.
     pub fences: usize,
     /// The number of acknowledged changes.
     pub acknowledged: usize,
-    /// The time from the last fault until everything ran.
+    /// The time from the last fault until all resources were running.
     pub settled: Duration,
     /// The longest pause of the machine.
     pub stall: Duration,
     /// The number of hosts or daemons that had to be started after the faults.
     pub started: usize,
-    /// The longest times during pauses of hosts, if there were no other faults.
+    /// The worst latencies during host pauses, if there were no other faults.
     pub pauses: Option<Pauses>,
 }
 
 impl Report {
-    /// Whether anything is wrong with the round, be it only that something took too long.
+    /// Whether the round had a violation or exceeded a time limit.
     pub fn has_failed(&self) -> bool {
         !(self.violations.is_empty() && self.slow.is_empty())
     }
 }
 
-/// What a paused host meant for the others.
+/// The effect of a paused host on the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pauses {
-    /// The time for a change of the CIB on another host, less that for one without a pause.
+    /// Additional latency of a CIB change on another host, compared with no pause.
     pub change: Duration,
     /// The time until the host was back in the cluster and accepted a change.
     pub back: Duration,
@@ -75,7 +75,7 @@ pub fn run(script: &Script, keep: &Path, always: bool) -> anyhow::Result<Report>
     with_own_mounts(|| Round::start(script, "")?.run(keep, always))
 }
 
-/// On its own thread, so that the mounts end with it.
+/// Runs on a separate thread, so that its mounts disappear when it exits.
 pub(crate) fn with_own_mounts<T: Send>(
     work: impl FnOnce() -> anyhow::Result<T> + Send,
 ) -> anyhow::Result<T> {
@@ -96,8 +96,8 @@ pub(crate) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// Starts a cluster with additional lines in the `totem` section of `corosync.conf`, and waits
-    /// until everything runs.
+    /// Starts a cluster with additional lines in the `totem` section of `corosync.conf`, and waits until all
+    /// resources run.
     pub(crate) fn start(script: &'a Script, totem: &str) -> anyhow::Result<Self> {
         let stage = Stage::new(script, totem)?;
         stage.lab.power_on_nodes()?;
@@ -183,7 +183,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Repairs the cluster after the faults, as an operator would. Returns what still does not run.
+    /// Repairs the cluster after the faults, as an operator would. Records a violation if it does not settle.
     fn settle(&self, report: &mut Report) {
         let begun = Instant::now();
         let mut started = 0;
@@ -246,7 +246,7 @@ impl<'a> Round<'a> {
         Some(longest)
     }
 
-    /// Waits until a condition holds twice in a row; returns why it does not.
+    /// Waits until a condition holds twice in a row; on timeout, returns the reason that it does not.
     pub(crate) fn wait(
         &self,
         mut condition: impl FnMut(&Self) -> anyhow::Result<()>,
@@ -264,7 +264,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// All nodes are members of one cluster.
+    /// Checks that all nodes are members of one cluster.
     pub(crate) fn formed(&self) -> anyhow::Result<()> {
         self.dc().map(drop)
     }
@@ -274,7 +274,7 @@ impl<'a> Round<'a> {
         serde_json::from_str(&text).context("JSON")
     }
 
-    /// The DC, on which all agree, and its state.
+    /// Returns the DC, after checking that all nodes are quorate members and agree on it.
     fn dc(&self) -> anyhow::Result<String> {
         let mut dcs = Vec::new();
         for node in self.stage.lab.nodes() {
@@ -290,7 +290,7 @@ impl<'a> Round<'a> {
         dcs.pop().context("there are nodes")
     }
 
-    /// There is one idle cluster, everything runs as configured, and all replicas are equal.
+    /// Checks that there is one idle cluster, all resources run as configured, and all replicas are equal.
     pub(crate) fn settled(&self) -> anyhow::Result<()> {
         let dc = self.dc()?;
         let state = self.status(&dc)?;
@@ -316,7 +316,7 @@ impl<'a> Round<'a> {
         self.equal("attrd_updater -Q -A -n chaos", "the attributes")
     }
 
-    /// All nodes report the same.
+    /// Checks that a command has the same output on all nodes.
     fn equal(&self, line: &str, what: &str) -> anyhow::Result<()> {
         let nodes = self.stage.lab.nodes();
         let answer = |node: &str| self.stage.ask(node, line).unwrap_or_default();
@@ -363,7 +363,7 @@ impl<'a> Round<'a> {
         report.acknowledged = acknowledged.len();
         if !self.stage.over.load(Ordering::Relaxed) {
             for host in self.stage.lab.nodes() {
-                // A node that does not respond has not lost a change.
+                // An unresponsive node does not count as having lost a change.
                 let Ok(cib) = self.stage.ask(host, "cibadmin -Q") else { continue };
                 let lost = acknowledged.iter().filter(|n| !cib.contains(&format!("\"{n}\"")));
                 let lost: Vec<&str> = lost.map(String::as_str).collect();
@@ -403,7 +403,7 @@ pub(crate) fn safety(evidence: &Evidence, unfencing: bool) -> Vec<String> {
     found
 }
 
-/// Where a round's files are kept.
+/// The directory in which a round's files are kept.
 pub fn keep_folder(keep: &Path, hosts: usize, seed: u64) -> PathBuf {
     keep.join(format!("{hosts}-hosts-seed-{seed}"))
 }

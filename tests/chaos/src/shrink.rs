@@ -1,10 +1,10 @@
 //! Searches for a shorter list that still fails (delta debugging).
 
-/// A shorter list, in the same order, for which `fails` is still true. `list` itself must fail.
-/// Calls `fails` at most `tries` times.
+/// Returns a shorter list, in the same order, for which `fails` is still true. `list` itself must fail. Calls
+/// `fails` at most `tries` times.
 ///
-/// If failing depends on chance, the result may be longer than necessary, but it has failed at
-/// least once.
+/// If the failure is nondeterministic, the result may be longer than necessary, but it has failed at least
+/// once.
 pub fn shrink<T: Clone>(
     list: &[T],
     mut tries: usize,

@@ -1,8 +1,8 @@
-//! Two nodes that lose each other, again and again: `cargo xtask chaos --splits N`.
+//! Repeated split brain of two nodes: `cargo xtask chaos --splits N`.
 //!
-//! Both are alive and have quorum (`two_node`), so each one wants the other one fenced. Exactly one
-//! has to survive, and it has to be the one that the configuration prefers. The other one must not
-//! fence in return when it has started again and still cannot reach the survivor.
+//! Both nodes are alive and have quorum (`two_node`), so there is a fence race. Exactly one must survive: the
+//! one that the configuration prefers. The loser must not fence the survivor when it has rebooted and still
+//! cannot reach it.
 
 use std::fmt::{self, Display};
 use std::path::Path;
@@ -12,30 +12,30 @@ use crate::faults::{Host, RESOURCES, Script, host_name};
 use crate::random::Random;
 use crate::round::{LOOK, Report, Round, SETTLE, safety, with_own_mounts};
 
-/// A silent node is fenced without further patience, so that a split is short.
+/// An unresponsive node is fenced without a grace period, which keeps each split short.
 const TOTEM: &str = "    detection: fast\n";
 const BOOT_MS: u64 = 300;
-/// The node with the lower id is to survive if nothing is configured.
+/// By default, the node with the lower id survives.
 const LOWEST: Host = 1;
-/// How long the fenced node has to be quiet after its daemon has started.
+/// How long the fenced node must refrain from fencing after its daemon has started.
 const QUIET: Duration = Duration::from_secs(1);
-/// The longest time between the moment when everything runs and the split.
+/// Maximum delay between the cluster settling and the split.
 const CALM_MS_MAX: u64 = 500;
 
-/// What decides which node survives.
+/// The setting that decides the fence race.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// Nothing is configured: the node with the lower id does.
+    /// No setting: the node with the lower id survives.
     Id,
-    /// `priority-fencing-delay`: the node with the more important resource does.
+    /// `priority-fencing-delay`: the node with the higher-priority resource survives.
     Priority(Host),
-    /// `pcmk_delay_base`: the node whose device has it does.
+    /// `pcmk_delay_base`: the node whose device has the delay survives.
     Base(Host),
-    /// `pcmk_delay_max`: either.
+    /// `pcmk_delay_max`: either node may survive.
     Random,
 }
 
-/// They take turns.
+/// Used in rotation.
 const DECISIONS: [Decision; 8] = [
     Decision::Id,
     Decision::Priority(2),
@@ -57,7 +57,7 @@ impl Decision {
         }
     }
 
-    /// What has to be configured: the command with the name of the setting, and the value.
+    /// The required settings, each as a command with the setting's name, and the value.
     fn settings(self) -> Vec<(String, &'static str)> {
         let device = |host: Host, name: &str| format!("resource update fence-node{host} {name}");
         match self {
@@ -72,7 +72,7 @@ impl Decision {
     }
 }
 
-/// A resource that runs on this host if it can.
+/// A resource that prefers this host.
 fn home_resource(host: Host) -> &'static str {
     RESOURCES[host - 1]
 }
@@ -91,17 +91,15 @@ impl Display for Decision {
 /// The result of a split.
 #[derive(Debug, Clone)]
 pub struct Split {
-    /// What was configured.
     pub decision: Decision,
-    /// The nodes that have kept their power all the time.
+    /// The nodes that never lost power.
     pub survivors: Vec<Host>,
     /// From the split until a node was off.
     pub fenced: Duration,
-    /// From the split until everything ran on the survivor.
+    /// From the split until all resources ran on the survivor.
     pub recovered: Duration,
     /// The whole round, until both were members again.
     pub took: Duration,
-    /// What was wrong.
     pub violations: Vec<String>,
 }
 
@@ -119,9 +117,9 @@ impl Split {
     }
 }
 
-/// Separates two nodes `count` times, each time after everything runs, and calls `tell` with each
-/// result. Ends early if the cluster does not recover. After a violation, or if `always` is set, the
-/// logs are kept in `keep`.
+/// Partitions two nodes `count` times, each time after the cluster has settled, and calls `tell` with each
+/// result. Ends early if the cluster does not recover. After a violation, or if `always` is set, the logs are
+/// kept in `keep`.
 ///
 /// # Errors
 /// If the cluster could not be started or controlled, or does not recover.
@@ -144,7 +142,7 @@ pub fn split(
         let done = (1..=count).zip(DECISIONS.iter().cycle()).try_for_each(|(number, decision)| {
             let calm = Duration::from_millis(random.below_u64(CALM_MS_MAX));
             let mut split = one(&round, *decision, calm)?;
-            // The ledger still has what was wrong in earlier ones.
+            // The ledger still contains the violations of earlier splits.
             split.violations.retain(|known| !report.violations.contains(known));
             report.violations.extend(split.violations.iter().cloned());
             tell(number, &split);

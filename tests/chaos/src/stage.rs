@@ -22,7 +22,7 @@ use crate::ledger::{Cut, Evidence, Power, read};
 
 /// The resource that runs on all hosts.
 pub(crate) const EVERYWHERE: &str = "everywhere";
-/// Resources that run once, except for the operator's.
+/// Single-instance resources, excluding the one that the operator creates.
 const SINGLE: [&str; 3] = [RESOURCES[0], RESOURCES[1], RESOURCES[2]];
 const GROUPED: [&str; 2] = [RESOURCES[3], RESOURCES[4]];
 const GROUP: &str = "pair";
@@ -40,14 +40,14 @@ const AGENT_TIMES: &str =
     "op monitor interval=1s timeout=10s op start timeout=10s op stop timeout=10s";
 const MIGRATION: &str =
     "op migrate_to timeout=10s op migrate_from timeout=10s meta allow-migrate=true";
-/// Where a node keeps the CIB.
+/// The directory in which a node stores the CIB.
 const DISK: &str = "/var/lib/pacemaker";
 /// The size of that disk.
 const DISK_SIZE: &str = "size=32m,mode=755";
 const DAEMON: &str = "systole daemon";
-/// Gives a program another wall clock (package libfaketime).
+/// Fakes the wall clock of a program (package libfaketime).
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
-/// The time limit of an operator's command.
+/// Timeout of an operator's command.
 pub(crate) const COMMAND_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The current time in microseconds, as in the ledger and the logs.
@@ -63,7 +63,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Small file systems that survive a loss of power, below a folder of the lab.
+/// Small file systems that survive a power loss, mounted below a directory of the lab.
 struct Disks(Vec<PathBuf>);
 
 impl Disks {
@@ -96,10 +96,10 @@ pub(crate) fn keep_mounts_private() -> anyhow::Result<()> {
 
 /// A lab for injecting faults.
 pub(crate) struct Stage {
-    // Dropped before the lab, which removes the folder.
+    // Dropped before the lab, which removes the directory.
     _disks: Disks,
     pub(crate) lab: Lab,
-    /// Folder of ledger, control files and scripts.
+    /// Directory for the ledger, control files and scripts.
     outside: tempfile::TempDir,
     commands: Mutex<File>,
     /// The current partition of the network, and earlier ones.
@@ -250,8 +250,7 @@ impl Stage {
         Ok(Evidence { entries, power: power.collect(), cuts })
     }
 
-    /// Injects a fault for its duration. If it is not possible, because the host is off, this is
-    /// logged and ignored.
+    /// Injects a fault for its duration. If the host is off, the failure is logged and ignored.
     pub(crate) fn play(&self, number: usize, fault: &Fault, since: Instant) {
         self.sleep_until(since + Duration::from_millis(fault.at_ms));
         if self.over.load(Ordering::Relaxed) {
@@ -419,7 +418,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The addresses of all other hosts, as a set of nftables.
+    /// The addresses of all other hosts, as an nftables set.
     fn others(&self, host: Host) -> anyhow::Result<String> {
         let nodes = self.lab.nodes().iter().filter(|node| **node != host_name(host));
         let addresses = nodes.map(|node| Ok(self.lab.address(node)?.to_string()));
@@ -436,7 +435,7 @@ impl Stage {
         Ok(self.lab.spawn(&host_name(host), &command)?)
     }
 
-    /// Drops packets of the cluster's network by these rules for incoming and outgoing ones.
+    /// Drops packets on the cluster network with the given input and output rules.
     fn filter(&self, number: usize, host: Host, input: &str, output: &str) -> anyhow::Result<()> {
         let chain = |hook: &str, side: &str, rule: &str| match rule {
             "" => String::new(),
@@ -478,7 +477,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The host on which the operator works.
+    /// The host on which the operator's command runs.
     fn operators_host(&self, number: usize) -> String {
         let nodes = self.lab.nodes();
         nodes[number % nodes.len()].clone()
@@ -497,7 +496,7 @@ impl Stage {
                 format!("{resource} create {EXTRA} ocf:chaos:ledger value=v0 {AGENT_TIMES}")
             }
             Command::Cleanup => "crm_resource --cleanup".to_owned(),
-            // That is done on the node itself.
+            // This command runs on the node itself.
             Command::Leave(_) => return,
             Command::Attribute(host) => {
                 format!("attrd_updater -n chaos -U {} -N node{host}", number + 1)
@@ -506,8 +505,8 @@ impl Stage {
         self.run(&self.operators_host(number), &line);
     }
 
-    /// Ends all faults that may still be there, whatever had become of their own end, and has what
-    /// is off or ended started again, as an operator would.
+    /// Clears all remaining faults, even if their own cleanup failed, and restarts stopped hosts and daemons,
+    /// as an operator would.
     pub(crate) fn repair(&self) {
         let _ = self.heal();
         let controls = fs::read_dir(self.folder().join("control"));
@@ -522,8 +521,8 @@ impl Stage {
         }
     }
 
-    /// Starts what is off, and not only because a fence is under way, or has ended; how many hosts
-    /// that were.
+    /// Starts exited daemons, and hosts that have been off for longer than a fence takes. Returns the number
+    /// of affected hosts.
     pub(crate) fn start_what_is_off(&self) -> usize {
         const STAYS_OFF: Duration = Duration::from_secs(3);
         let events = self.lab.power_log().events();
@@ -560,7 +559,7 @@ impl Stage {
         Ok(self.lab.spawn(host, &[script.as_os_str(), "0".as_ref()])?)
     }
 
-    /// Copies what tells about the round.
+    /// Copies the round's logs and evidence to `to`.
     pub(crate) fn keep(&self, to: &Path) -> anyhow::Result<()> {
         for name in ["ledger", "commands.log"] {
             fs::copy(self.folder().join(name), to.join(name))?;
@@ -590,7 +589,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Copies the inputs of plans that were not made without errors or fences.
+    /// Copies the scheduler inputs of transitions with errors or fencing.
     fn keep_plans(&self, host: &str, to: &Path) -> anyhow::Result<()> {
         let plans = fs::read_dir(self.lab.disk(host, &Path::new(DISK).join("pengine"))?);
         fs::create_dir_all(to)?;
@@ -603,7 +602,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Whether a busy machine has also paused the daemons of hosts that no fault has paused.
+    /// Whether machine load has stalled the daemons of hosts that no fault paused.
     pub(crate) fn has_other_pauses(&self, script: &Script) -> bool {
         let hit = |host: Host| {
             let pauses = |fault: &Fault| matches!(fault.kind, Kind::StopDaemon(h) | Kind::Freeze(h) if h == host);
@@ -617,7 +616,7 @@ impl Stage {
         })
     }
 
-    /// What hosts have printed that no daemon may print.
+    /// Panic messages in the hosts' output.
     pub(crate) fn panics(&self) -> Vec<String> {
         let mut found = Vec::new();
         for host in self.lab.nodes() {
@@ -631,7 +630,7 @@ impl Stage {
     }
 }
 
-/// The file that says by how much the wall clock of a host is off.
+/// The file with the offset of a host's wall clock.
 fn clock(outside: &Path, host: Host) -> PathBuf {
     outside.join(format!("clock.{}", host_name(host)))
 }
@@ -643,7 +642,7 @@ fn remove(path: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// What ends a command's effect.
+/// The command line that reverts `command`.
 pub(crate) fn undo(command: &Command) -> Option<String> {
     Some(match command {
         Command::Standby(host) => format!("systole node unstandby node{host}"),

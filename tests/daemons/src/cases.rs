@@ -1,4 +1,4 @@
-//! The cases as data.
+//! Data model of the test cases.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,10 +17,9 @@ struct Suite {
     tests: Vec<Case>,
 }
 
-/// One case.
 #[derive(Deserialize)]
 pub(crate) struct Case {
-    /// The suite and the case, with a slash between them.
+    /// `SUITE/CASE`.
     pub(crate) name: String,
     pub(crate) steps: Vec<Step>,
     #[serde(default)]
@@ -29,7 +28,7 @@ pub(crate) struct Case {
     pub(crate) suite: String,
 }
 
-/// A command and what it should do.
+/// A command and its expected result.
 #[derive(Deserialize)]
 pub(crate) struct Step {
     pub(crate) command: String,
@@ -38,16 +37,16 @@ pub(crate) struct Step {
     pub(crate) stdout_match: Option<String>,
     pub(crate) stdout_no_match: Option<String>,
     pub(crate) valid_xml: Option<String>,
-    /// The next step begins at once, and nobody looks at what becomes of this one.
+    /// Start the next step immediately and ignore this step's result.
     #[serde(default)]
     pub(crate) no_wait: bool,
-    /// A command to run while the step's own one waits.
+    /// A command to run while the step's main command is blocked.
     pub(crate) kill: Option<String>,
     #[serde(default)]
     pub(crate) env: BTreeMap<String, String>,
 }
 
-/// What a line of the log should, or should not, contain.
+/// A pattern that must, or must not, appear in the log.
 #[derive(Deserialize)]
 pub(crate) struct Pattern {
     pub(crate) text: Option<String>,
@@ -57,13 +56,13 @@ pub(crate) struct Pattern {
 }
 
 impl Case {
-    /// Whether one of its resources is a unit of systemd.
+    /// Whether the case uses a systemd resource.
     pub(crate) fn needs_systemd(&self) -> bool {
         let words = ["-c register_rsc", "-C systemd"];
         self.steps.iter().any(|step| words.iter().all(|words| step.command.contains(words)))
     }
 
-    /// A guess how long it takes: steps that wait for something that does not happen.
+    /// Estimated relative duration. Steps that are expected to time out weigh the most.
     pub(crate) fn patience(&self) -> usize {
         self.steps.len() + 20 * self.steps.iter().filter(|step| step.status == 124).count()
     }
@@ -85,7 +84,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Case>> {
     Ok(cases)
 }
 
-/// The cases that are not run, each with the reason: lines such as `SUITE/CASE: REASON`.
+/// Reads the omitted cases from lines of the form `SUITE/CASE: REASON`.
 pub(crate) fn omitted(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let text = std::fs::read_to_string(path);
     let text = text.with_context(|| format!("cannot read {}", path.display()))?;

@@ -1,4 +1,4 @@
-//! What a case finds on its host.
+//! Sets up the host environment of a case.
 
 use std::ffi::OsString;
 use std::fs::{self, Permissions};
@@ -11,15 +11,15 @@ use anyhow::{Context, bail};
 use nix::mount::{MsFlags, mount};
 use tests_lab::{Bmc, Lab};
 
-/// Where the mock agents are: a folder in which fence agents are looked for.
+/// The directory for the mock agents, which is on the search path for fence agents.
 const AGENTS: &str = "/usr/local/sbin";
-/// The mock fence agent, and the names that give it other abilities.
+/// The mock fence agent, and the aliases that select other capabilities.
 const FENCE: (&str, &[&str]) = (
     include_str!("../agents/fence_dummy"),
     &["fence_dummy", "fence_dummy_auto_unfence", "fence_dummy_no_reboot", "fence_dummy_no_on"],
 );
 
-/// The folder of init scripts, and the only one in it.
+/// The init script directory, and the name and text of its only script.
 const INIT: (&str, &str, &str) = ("/etc/init.d", "LSBDummy", include_str!("../agents/LSBDummy"));
 
 /// The name of the mock unit, a template, and its text. Cases kill its process by that name.
@@ -27,15 +27,15 @@ const UNIT: (&str, &str) = (
     "pacemaker-cts-dummyd@.service",
     "[Service]\nExecStart=@/bin/sleep pacemaker-cts-dummyd infinity\n",
 );
-/// Where that unit is on a host without systemd, for cases that only list it.
+/// The unit's directory on a host without systemd, for cases that only list it.
 const UNITS: &str = "/run/systemd/system";
 
-/// Runs its arguments once systemd has started everything.
+/// Runs its arguments once systemd has finished booting.
 const AFTER_BOOT: &str = "until systemctl --quiet is-active multi-user.target 2>/dev/null; do sleep 0.1; done; exec \"$@\"";
-/// How long a case may take on a host with systemd, its boot included.
+/// Timeout of a case on a host with systemd, including the boot.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Makes links to the binary under the names of all tools and daemons, and writes the schemas.
+/// Symlinks the binary under the names of all tools and daemons, and writes the schemas.
 pub(crate) fn link_tools(systole: &Path, folder: &Path) -> anyhow::Result<()> {
     let names = Command::new(systole).arg("--tool-names").output().context("cannot run systole")?;
     for name in String::from_utf8_lossy(&names.stdout).lines() {
@@ -50,8 +50,7 @@ pub(crate) fn link_tools(systole: &Path, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command on a new host whose process 1 is systemd; returns whether it succeeded, and what it
-/// printed.
+/// Runs a command on a new host with systemd as PID 1; returns whether it succeeded, and its output.
 pub(crate) fn run_with_systemd(words: &[OsString]) -> anyhow::Result<(bool, String)> {
     let lab = Lab::builder("daemons", 1).bmc(Bmc::None).only_systemd();
     let lab = lab.unit(UNIT.0, UNIT.1).build()?;
@@ -62,8 +61,8 @@ pub(crate) fn run_with_systemd(words: &[OsString]) -> anyhow::Result<(bool, Stri
     Ok((done.success(), done.stdout + &done.stderr))
 }
 
-/// Gives this process, which has mounts of its own, the agents of the cases, and an empty `/run` unless
-/// systemd uses that.
+/// Installs the mock agents in this process's private mount namespace, and mounts an empty `/run` unless
+/// systemd uses it.
 pub(crate) fn prepare(has_systemd: bool) -> anyhow::Result<()> {
     if !has_systemd {
         cover("/run")?;
@@ -77,7 +76,7 @@ pub(crate) fn prepare(has_systemd: bool) -> anyhow::Result<()> {
     write_script(INIT.0, INIT.1, INIT.2)
 }
 
-/// Puts an empty folder in the place of one.
+/// Mounts an empty directory over `folder`.
 fn cover(folder: &str) -> anyhow::Result<()> {
     mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), None::<&str>)
         .with_context(|| format!("cannot mount anything at {folder}"))

@@ -1,9 +1,9 @@
-//! Runs the conformance cases for daemons that run alone (`pacemaker-fenced --stand-alone` and
-//! others): `tests-daemons --cases FILE --systole BINARY [--omit FILE] [--json FILE] [CASE…]`.
+//! Runs the conformance cases for stand-alone daemons (`pacemaker-fenced --stand-alone` and others):
+//! `tests-daemons --cases FILE --systole BINARY [--omit FILE] [--json FILE] [CASE…]`.
 //!
-//! The cases mostly wait, so many run at the same time. Each has its own mounts and processes
-//! (`unshare(1)`, as root): its own `/run`, mock agents, and nothing that outlives it. One that uses
-//! units of systemd gets a host of the lab, whose process 1 is systemd.
+//! The cases mostly wait, so many run concurrently. Each has its own mount and PID namespaces (`unshare(1)`,
+//! as root) with a private `/run` and mock agents, and leaves no processes behind. A case that uses systemd
+//! units gets a lab host with systemd as PID 1.
 
 #![forbid(unsafe_code)]
 
@@ -23,7 +23,7 @@ use cases::{Case, omitted, read};
 
 /// The number of cases that run at the same time.
 const JOBS: usize = 16;
-/// The word before the arguments of a process that is inside of a case's namespaces.
+/// The first argument of a process that runs inside a case's namespaces.
 const INSIDE: &str = "--inside";
 
 struct Options {
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one case, whose surroundings are its own: the arguments are those of [`run_one`].
+/// Runs one case inside its namespaces, with the arguments passed by [`run_one`].
 fn inside(words: &[String]) -> anyhow::Result<bool> {
     let [cases, tools, name] = words else { bail!("these are not the words of a case") };
     let all = read(Path::new(cases))?;
@@ -96,7 +96,7 @@ fn run_all(options: &Options) -> anyhow::Result<bool> {
         let wanted = options.only.iter().any(|part| case.name.contains(part));
         (options.only.is_empty() || wanted) && !omitted.contains_key(&case.name)
     });
-    // The longest ones first, so that nobody waits for them at the end.
+    // Longest cases first, to minimize the total time.
     cases.sort_by_key(|case| std::cmp::Reverse(case.patience()));
     let tools = tempfile::tempdir()?;
     host::link_tools(&options.systole, tools.path())?;
@@ -129,7 +129,7 @@ fn run_all(options: &Options) -> anyhow::Result<bool> {
     Ok(passed == results.len())
 }
 
-/// Runs one case in namespaces of its own; returns whether it passed, and what it printed.
+/// Runs one case in new namespaces; returns whether it passed, and its output.
 fn run_one(options: &Options, tools: &Path, case: &Case) -> anyhow::Result<(bool, String)> {
     let words: [OsString; 5] = [
         std::env::current_exe()?.into(),

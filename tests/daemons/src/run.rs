@@ -12,15 +12,14 @@ use regex::Regex;
 
 use crate::cases::{Case, Pattern, Step};
 
-/// The log of the daemon.
 const LOG: &str = "/run/daemon.log";
-/// The line in the log with which a daemon is ready.
+/// The log line that signals that a daemon is ready.
 const READY: &str = "successfully started";
-/// How long that may take.
+/// Timeout for the daemon's startup.
 const READY_WITHIN: Duration = Duration::from_secs(20);
-/// How long after its step a `kill` command is run.
+/// Delay between the start of a step and its `kill` command.
 const KILL_AFTER: Duration = Duration::from_secs(2);
-/// How long the daemon may take to end.
+/// Timeout for the daemon's exit.
 const END_WITHIN: Duration = Duration::from_secs(10);
 
 /// The daemon of each suite, with its arguments.
@@ -33,7 +32,7 @@ fn daemon(suite: &str) -> anyhow::Result<&'static [&'static str]> {
     })
 }
 
-/// Runs a case; returns what was not as it should be.
+/// Runs a case and returns the failed expectations.
 pub(crate) fn run(case: &Case, tools: &Path) -> anyhow::Result<Vec<String>> {
     let mut daemon = start(daemon(&case.suite)?, tools)?;
     let mut problems = Vec::new();
@@ -44,7 +43,7 @@ pub(crate) fn run(case: &Case, tools: &Path) -> anyhow::Result<Vec<String>> {
                 continue;
             }
             problems = check(step, tools);
-            // Those after it would only wait in vain.
+            // Later steps would only time out.
             if !problems.is_empty() {
                 break;
             }
@@ -95,7 +94,7 @@ fn end(daemon: &mut Child) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A command in a shell that finds the tools and agents.
+/// A shell command with the tools and agents on its search path.
 fn shell(text: &str, tools: &Path) -> Command {
     let node = nix::unistd::gethostname().unwrap_or_default();
     let text = text
@@ -108,13 +107,13 @@ fn shell(text: &str, tools: &Path) -> Command {
     command
 }
 
-/// Runs a step; returns what was not as it should be.
+/// Runs a step and returns the failed expectations.
 fn check(step: &Step, tools: &Path) -> Vec<String> {
     let done = std::thread::scope(|scope| {
         if let Some(text) = &step.kill {
             scope.spawn(|| {
                 std::thread::sleep(KILL_AFTER);
-                // What it does shows in the step's own result.
+                // Its effect is checked through the step's own result.
                 let _ = shell(text, tools).output();
             });
         }
@@ -152,7 +151,7 @@ fn flaws(step: &Step, done: &Output, tools: &Path) -> Vec<String> {
     flaws
 }
 
-/// Has `xmllint` check the output of a tool.
+/// Validates a tool's output with `xmllint`.
 fn validate(kind: &str, output: &[u8], tools: &Path) -> anyhow::Result<()> {
     let mut command = Command::new("xmllint");
     command.arg("--noout");
@@ -175,7 +174,7 @@ fn validate(kind: &str, output: &[u8], tools: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What is wrong with the log, if anything.
+/// Describes the mismatch between the pattern and the log, if any.
 fn missed(pattern: &Pattern, log: &str) -> anyhow::Result<Option<String>> {
     let (text, found) = match (&pattern.text, &pattern.regex) {
         (Some(text), _) => (text, log.lines().any(|line| line.contains(text))),

@@ -1,2 +1,2 @@
-//! Nothing but dependencies: see this package's `Cargo.toml`.
+//! This crate only declares dependencies: see its `Cargo.toml`.
 #![forbid(unsafe_code)]

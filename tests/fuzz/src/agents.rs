@@ -28,11 +28,11 @@ pub fn metadata(data: &[u8]) {
     pair.settle();
 }
 
-/// Sectors of a disk that other nodes, or anybody else, have written to.
+/// Disk sectors with arbitrary contents, written by other nodes or other programs.
 pub fn sbd(data: &[u8]) {
     let (header, rest) = data.split_at(data.len().min(49));
     if let Ok(header) = Header::decode(header) {
-        // Times of any size lead to settings or to an error.
+        // Arbitrary timeouts must yield settings or an error.
         let _ = Settings::new(Vec::new(), &header.timeouts);
     }
     let (slot, mail) = rest.split_at(rest.len().min(65));
@@ -48,7 +48,7 @@ pub fn sbd(data: &[u8]) {
     assert!(std::iter::from_fn(|| watcher.poll_effect()).count() < 10);
 }
 
-/// A fence agent's output for `list`; the operation must end.
+/// A fence agent's output for `list`; the operation must terminate.
 pub fn fence_list(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let doc = cib_xml::Doc::parse(
@@ -99,7 +99,7 @@ pub fn fence_list(data: &[u8]) {
     panic!("the operation does not end");
 }
 
-/// Counts up, so that sessions are reproducible.
+/// A counter in place of randomness, so that sessions are reproducible.
 struct Counting(u8);
 
 impl Entropy for Counting {
@@ -190,11 +190,11 @@ pub fn ipmi(data: &[u8]) {
     });
 }
 
-/// A disk that gives these responses, each with a byte each for its status, the length of its sense data
-/// and that of its data; then it is silent.
+/// A disk that replays these responses and then stops responding. Each has a three-byte header: status, sense
+/// data length and data length.
 struct Responses<'a> {
     data: &'a [u8],
-    /// Where the responses begin that it has given, and the next one.
+    /// Offsets of the responses returned so far, and of the next one.
     places: Vec<usize>,
 }
 
@@ -224,8 +224,8 @@ impl Disk for Responses<'_> {
     fn pause(&mut self) {}
 }
 
-/// Responses of a disk to the commands about its reservations. A node only counts as cut off if that is
-/// what the disk has said last.
+/// A disk's responses to reservation commands. A node only counts as cut off if the disk's last responses
+/// confirm it.
 pub fn disk(data: &[u8]) {
     let (own, victim) = (Key(1), Key(2));
     let _ = fence_agents_scsi::admit(&mut Responses::new(data), own, None, false);
@@ -240,7 +240,7 @@ pub fn disk(data: &[u8]) {
     }
 }
 
-/// The responses of a disk from which a node is cut off.
+/// The responses of a disk while a node is successfully cut off.
 pub(crate) fn responses() -> Vec<Vec<u8>> {
     let response = |body: &[u8]| {
         let length = u8::try_from(body.len()).expect("it is short");

@@ -1,10 +1,10 @@
-//! Properties that must hold for any input: a function for each kind.
+//! Properties that must hold for any input, with one function per kind of input.
 //!
 //! `cargo test -p tests-fuzz` replays the corpus and, for a limited time, random mutations of it
 //! (`tests/replay.rs`).
 //! `cargo fuzz run TARGET --fuzz-dir tests/fuzz --features search` searches for new inputs (package
-//! cargo-fuzz; on a stable toolchain with `RUSTC_BOOTSTRAP=1`). What it finds is added to
-//! `corpus/TARGET` together with the fix.
+//! cargo-fuzz; on a stable toolchain with `RUSTC_BOOTSTRAP=1`). Add failing inputs to `corpus/TARGET`
+//! together with the fix.
 
 #![forbid(unsafe_code)]
 
@@ -27,7 +27,7 @@ use cib_xml::{Doc, Style, XPath, patch};
 /// Checks one kind of input.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// All targets, with the names of their folders in `corpus`.
+/// All targets, with the names of their directories in `corpus`.
 pub const TARGETS: [Target; 18] = [
     ("cib", cib),
     ("xpath", xpath),
@@ -49,8 +49,8 @@ pub const TARGETS: [Target; 18] = [
     ("remote", remote),
 ];
 
-/// Inputs that are generated, in addition to the corpus: stored messages would be refused at their
-/// first byte after a change of the protocol.
+/// Generated inputs in addition to the corpus. Stored messages would be rejected at their first byte after a
+/// protocol change.
 pub fn made(target: &str) -> Vec<Vec<u8>> {
     match target {
         "ring" => members::said(),
@@ -82,7 +82,7 @@ fn document(text: &str) -> Option<Doc> {
     }
 }
 
-/// XML that may be a CIB: parsed, written, validated, upgraded and planned for.
+/// XML that may be a CIB: it is parsed, serialized, validated, upgraded and scheduled.
 pub fn cib(data: &[u8]) {
     let Some(mut doc) = text(data).and_then(document) else { return };
     let written = doc.root().to_xml(Style::Compact);
@@ -110,9 +110,9 @@ pub fn xpath(data: &[u8]) {
     }
 }
 
-/// A patchset, or two documents in sequence. A patchset that does not fit is rolled back
-/// completely. The patchset between two documents leads from one to the other; if elements cannot
-/// be told apart, which the format does not support, the digest reveals it.
+/// A patchset, or two documents in sequence. A patchset that does not apply is rolled back completely. The
+/// diff of two documents transforms one into the other; if elements are indistinguishable, which the format
+/// does not support, the digest detects it.
 pub fn patch(data: &[u8]) {
     let Some(text) = text(data) else { return };
     if let Some((old, new)) = text.split_once("\n----\n") {
@@ -142,7 +142,7 @@ pub fn patch(data: &[u8]) {
     }
 }
 
-/// Whether there are only elements, with unique ids that can be part of a path.
+/// Whether the document contains only elements, with unique ids that can be part of a path.
 fn told_apart(doc: &Doc) -> bool {
     let mut ids = BTreeSet::new();
     doc.root().descendants().all(|node| {
@@ -167,7 +167,7 @@ pub fn rule(data: &[u8]) {
     }
 }
 
-/// A date, time or duration: a parsed date is written so that it can be parsed again.
+/// A date, time or duration: a parsed date must parse again after formatting.
 pub fn date(data: &[u8]) {
     let Some(text) = text(data) else { return };
     if let Some(time) = Time::parse(text, Some(NOW)) {

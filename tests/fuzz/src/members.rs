@@ -29,7 +29,7 @@ pub(crate) struct Pair {
     said: Vec<Vec<u8>>,
 }
 
-/// The maximum number of messages: with invalid ones, the pair may never come to rest.
+/// Message limit, because invalid messages may keep the pair from ever settling.
 const MESSAGES_MAX: usize = 200;
 
 impl Pair {
@@ -122,7 +122,7 @@ impl Pair {
     }
 }
 
-/// Messages of a running pair, and therefore of the current version.
+/// Messages captured from a running pair, so they have the current protocol version.
 pub(crate) fn said() -> Vec<Vec<u8>> {
     let xml = "<resources><primitive id=\"d\" class=\"stonith\" type=\"fence_x\"/></resources>";
     let requests = [
@@ -154,8 +154,8 @@ pub(crate) fn said() -> Vec<Vec<u8>> {
     pair.said
 }
 
-/// An ordered message of a member, after decryption: node and planner must survive it, and its
-/// consequences.
+/// A decrypted, ordered message from a member: neither it nor its consequences may panic the node or the
+/// scheduler.
 pub fn ring(data: &[u8]) {
     let mut pair = Pair::new();
     pair.ring.push_back(Delivered { sender: PEER, bytes: data.to_vec() });
@@ -229,7 +229,7 @@ pub(crate) fn sent() -> Vec<Vec<u8>> {
     sent
 }
 
-/// An unencrypted datagram, which anybody can send: the ring must survive it.
+/// An unencrypted datagram from an untrusted sender: the ring must not panic.
 pub fn packet(data: &[u8]) {
     let mut rings = Rings::formed();
     for member in rings.members.values_mut() {

@@ -1,4 +1,4 @@
-//! What remote nodes and clusters send each other.
+//! Messages between remote nodes and the cluster.
 
 use crm_remote::frame::{Frame, Reader};
 use crm_remote::message::{Answer, Command, Notice, Proxied, Request};
@@ -6,7 +6,7 @@ use crm_remote::proxied::{attributes, cib, controller, fencer, own};
 
 use crate::text;
 
-/// The bytes of a connection, or a message alone.
+/// The byte stream of a connection, or a single unframed message.
 pub fn remote(data: &[u8]) {
     let mut reader = Reader::new(1 << 20);
     reader.receive(data);
@@ -16,7 +16,7 @@ pub fn remote(data: &[u8]) {
     text(data).into_iter().for_each(understood);
 }
 
-/// What is read is written such that the other side reads the same.
+/// A parsed message must round-trip.
 fn understood(message: &str) {
     if let Ok(answer) = Answer::parse(message) {
         let written = answer.to_xml();
@@ -44,7 +44,7 @@ fn tunnelled(proxied: &Proxied) {
         return;
     };
     let root = message.root();
-    // Whoever gets them refuses what these do not understand.
+    // Receivers reject messages that these parsers fail on.
     let _ = (attributes::Request::read(root), attributes::Values::read(root));
     let _ = (cib::Request::read(root), cib::Answer::read(root));
     let _ = (controller::Request::read(root), controller::Reply::read(root));
@@ -52,7 +52,7 @@ fn tunnelled(proxied: &Proxied) {
     let _ = own::unwrap(root);
 }
 
-/// Messages of Pacemaker, as it frames them.
+/// Pacemaker's messages, with its framing.
 pub(crate) fn messages() -> Vec<Vec<u8>> {
     let proxied = |message: &str| {
         format!(

@@ -17,14 +17,14 @@ fn encode(messages: Vec<Message>) -> Vec<u8> {
     frames.flat_map(|frame| frame.encode()).collect()
 }
 
-/// How a witness accepts a node.
+/// The message with which a witness accepts a node.
 fn welcome() -> Vec<u8> {
     let preinit = Message::PreinitReply { tls: Tls::Off, certificate_required: false };
     let algorithms = vec![Algorithm::FfSplit];
     encode(vec![preinit, Message::InitReply { error: ErrorCode::NONE, algorithms }])
 }
 
-/// What each side sends in a normal session.
+/// The data that each side sends in a normal session.
 pub(crate) fn sessions() -> Vec<Vec<u8>> {
     let nodes: Vec<_> = NODES.iter().map(|id| (*id, None)).collect();
     let init = Init {
@@ -49,8 +49,7 @@ pub(crate) fn sessions() -> Vec<Vec<u8>> {
     vec![encode(node), [welcome(), encode(votes.into())].concat()]
 }
 
-/// Data that a witness receives from a node, and a node from a witness: neither may panic, and what
-/// they do about it has an end.
+/// Data that a witness receives from a node, and a node from a witness: neither may panic or loop forever.
 pub fn witness(data: &[u8]) {
     let settings = server::Settings {
         tls: Tls::On,

@@ -10,7 +10,7 @@ use tests_fuzz::TARGETS;
 /// The default number of mutations for each target.
 const MUTATIONS: u64 = 300;
 
-/// Tokens of the languages.
+/// Tokens of the input languages.
 const PIECES: [&str; 24] = [
     "<",
     ">",
@@ -101,10 +101,10 @@ fn inputs(name: &str) -> Vec<Vec<u8>> {
 fn nothing_that_is_read_does_harm() {
     let seed = setting("SYSTOLE_FUZZ_SEED", 1);
     let mutations = setting("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
-    // The input is stored first, because a stack overflow leaves no other trace.
+    // Save the input first, because a stack overflow leaves no other trace.
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fuzz-input");
     println!("The failing input is in {}: add it to the target's corpus.", kept.display());
-    // It is overwritten in place: ext4 flushes a file that was emptied and written again.
+    // Overwrite in place: ext4 flushes a file that is truncated and rewritten.
     let file = std::fs::File::create(&kept).expect("there is room for the input");
     for (name, check) in TARGETS {
         println!("{name}: SYSTOLE_FUZZ_SEED={seed} SYSTOLE_FUZZ_MUTATIONS={mutations}");

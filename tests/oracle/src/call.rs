@@ -1,7 +1,7 @@
-//! One call of an agent, and its normal form.
+//! One agent call and its normal form.
 //!
-//! The normal form leaves out variables that have their usual value, and marks those of them that are
-//! missing. It hides only times, versions, request ids and the numbers of anonymous instances.
+//! The normal form omits variables that have their usual value, and marks those that are missing. It masks
+//! only times, versions, request ids and the numbers of anonymous instances.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use crate::{NODES, PROVIDER, TYPES};
 const META: &str = "OCF_RESKEY_CRM_meta_";
 const ALERT: &str = "CRM_alert_";
 
-/// Stands for a value that differs from run to run, or between versions.
+/// Placeholder for a value that differs between runs or versions.
 const ANY: &str = "*";
 
 /// The prefixes of the variables that are compared. Others concern the host or the daemons' logs.
@@ -30,7 +30,7 @@ const VOLATILE: [&str; 8] = [
     "CRM_alert_path",
 ];
 
-/// What all agents usually get.
+/// Usual variables of all agents.
 const USUAL: [(&str, &str); 6] = [
     ("LC_ALL", "C"),
     ("OCF_OUTPUT_FORMAT", "text"),
@@ -40,7 +40,7 @@ const USUAL: [(&str, &str); 6] = [
     ("PCMK_quorum_type", "corosync"),
 ];
 
-/// What resource agents usually get in addition.
+/// Additional usual variables of resource agents.
 const USUAL_FOR_RESOURCES: [(&str, &str); 8] = [
     ("OCF_ROOT", "/usr/lib/ocf"),
     ("OCF_RA_VERSION_MAJOR", "1"),
@@ -52,7 +52,7 @@ const USUAL_FOR_RESOURCES: [(&str, &str); 8] = [
     ("OCF_RESKEY_CRM_meta_timeout", "20000"),
 ];
 
-/// What alert agents usually get in addition.
+/// Additional usual variables of alert agents.
 const USUAL_FOR_ALERTS: [(&str, &str); 7] = [
     ("CRM_own", "x"),
     ("CRM_alert_recipient", "operator"),
@@ -75,10 +75,10 @@ const DESCRIPTIONS: [(&str, [&str; 2]); 5] = [
 /// The notification lists that name resources and their nodes.
 const LISTS: [&str; 7] = ["active", "promoted", "unpromoted", "demote", "stop", "start", "promote"];
 
-/// How a call ends.
+/// The result of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// With this exit status.
+    /// The agent exits with this status.
     Exit(i32),
     /// The agent runs until it is killed.
     Hang,
@@ -96,20 +96,17 @@ impl fmt::Display for Outcome {
 /// A call of the resource agent or the alert agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// Where it ran.
     pub node: String,
     /// The resource agent's argument, or `alert`.
     pub action: String,
-    /// How it ends.
     pub outcome: Outcome,
-    /// Its environment.
     pub environment: BTreeMap<String, String>,
 }
 
 /// A call in its normal form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Normal {
-    /// The action, and how it ends unless it succeeds.
+    /// The action, and its result unless it succeeded.
     pub(crate) head: String,
     /// `NAME=VALUE` for unusual values, `-NAME` for missing variables.
     pub(crate) variables: Vec<String>,
@@ -118,7 +115,7 @@ pub(crate) struct Normal {
 }
 
 impl Call {
-    /// Reads the complete entries of the agents' log; returns them and their length in bytes.
+    /// Parses the complete entries of the agents' log; returns them and their length in bytes.
     pub fn parse_log(log: &str) -> (Vec<Call>, usize) {
         let length = log.rfind("\nend\n").map_or(0, |at| at + "\nend\n".len());
         let entry = |text: &str| {
@@ -138,7 +135,7 @@ impl Call {
         (entries.map(|text| entry(text).expect("the agents write whole entries")).collect(), length)
     }
 
-    /// Removes what a scenario has appended to its ids.
+    /// Strips the scenario's suffix from all ids.
     pub(crate) fn without_suffix(mut self, suffix: &str) -> Call {
         self.environment.values_mut().for_each(|value| *value = value.replace(suffix, ""));
         self
@@ -156,7 +153,7 @@ impl Call {
         self.action == "alert"
     }
 
-    /// The resource that it is for or about.
+    /// The resource that the call operates on or reports about.
     pub(crate) fn resource(&self) -> &str {
         self.get(if self.is_alert() { "CRM_alert_rsc" } else { "OCF_RESOURCE_INSTANCE" })
     }
@@ -223,7 +220,7 @@ impl Call {
             variables.0.retain(|name, _| !is_usual || name != "CRM_alert_desc");
         }
         if self.name() == "fencing" {
-            // It names the DC, the node that ran the agent, and the request.
+            // The description contains the DC, the node that ran the agent, and the request.
             variables.hide("CRM_alert_desc");
         }
     }
@@ -270,7 +267,7 @@ impl Call {
     }
 }
 
-/// The variables that are left to show, and the names of missing ones.
+/// The variables that remain to be shown, and the names of missing ones.
 struct Variables(BTreeMap<String, String>, Vec<String>);
 
 impl Variables {
@@ -290,7 +287,7 @@ impl Variables {
         VOLATILE.iter().for_each(|name| self.hide(name));
     }
 
-    /// The words of a notification list. An empty list is a space.
+    /// The items of a notification list. An empty list is a space.
     fn take_list(&mut self, name: &str) -> Vec<String> {
         let name = format!("{META}notify_{name}");
         let value = self.0.remove(&name).unwrap_or_default();

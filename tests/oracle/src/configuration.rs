@@ -57,12 +57,12 @@ struct Resource {
     name: String,
     element: &'static str,
     attributes: String,
-    /// Its XML without that of its members.
+    /// The resource's XML, excluding its members.
     content: String,
     parent: Option<String>,
 }
 
-/// What the declarations of a scenario add up to.
+/// The configuration built from a scenario's declarations.
 pub(crate) struct Configuration {
     suffix: String,
     resources: Vec<Resource>,
@@ -90,7 +90,7 @@ impl Configuration {
         }
     }
 
-    /// Adds a declaration; `None` if it is not understood.
+    /// Adds a declaration; `None` if it is invalid.
     pub(crate) fn declare(&mut self, line: &str) -> Option<()> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
@@ -183,7 +183,7 @@ impl Configuration {
         let resources: String = self.members(None).map(|r| self.element(r)).collect();
         let (mut constraints, mut nodes) = (self.constraints.clone(), String::new());
         for (node, score) in NODES.into_iter().zip([30, 20, 10]) {
-            // Otherwise the placement of unique instances would depend on that of the fence devices.
+            // Otherwise the placement of unique instances would depend on where the fence devices run.
             let is_unique = |r: &Resource| r.element != "clone" || r.content.contains("-unique'");
             let free = |r: &&Resource| is_unique(r) && !self.placed.contains(&r.name);
             for id in self.members(None).filter(free).map(|resource| self.id(&resource.name)) {
@@ -217,7 +217,7 @@ impl Configuration {
         ))
     }
 
-    /// XML inside of a resource, with the elements around it.
+    /// Wraps `xml` in the resource's element and its ancestors.
     fn within(&self, name: &str, xml: &str) -> Option<String> {
         let Resource { element, parent, .. } = self.find(name)?;
         let xml = format!("<{element} id='{}'>{xml}</{element}>", self.id(name));
@@ -252,7 +252,7 @@ impl Configuration {
     }
 }
 
-/// An `<op>`. Monitors recur every second unless they say otherwise.
+/// An `<op>`. The default monitor interval is one second.
 fn op(owner: &str, nth: u32, action: &str, mut pairs: Vec<(&str, &str)>) -> String {
     let id = format!("{owner}-op{nth}");
     if pairs.iter().all(|(name, _)| *name != "interval") {

@@ -1,4 +1,4 @@
-//! The file of a scenario: its text, Pacemaker's transcript, and how Systole's differs on purpose.
+//! A scenario file: the scenario, Pacemaker's transcript, and Systole's intentional differences.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,12 @@ use crate::Scenario;
 const RECORDING: &str = "---- Pacemaker\n";
 const DIFFERENCE: &str = "---- Systole\n";
 
-/// Begins a line that names a section of the manual's page of differences.
+/// Prefix of a line that names a section of the manual's page of differences.
 const REASON: &str = "see: ";
 
 /// A file in `scenarios`.
 pub struct File {
-    /// Its name without the extension.
+    /// The file name without the extension.
     pub name: String,
     path: PathBuf,
     script: String,
@@ -79,7 +79,7 @@ impl File {
         self.write();
     }
 
-    /// Stores how Systole's transcript differs, if the file gives a reason for a difference.
+    /// Stores the diff of Systole's transcript, if the file gives a reason for a difference.
     pub fn accept(&mut self, transcript: &str) {
         if !self.reasons.is_empty() {
             self.difference = diff(&self.recording, transcript);
@@ -102,10 +102,10 @@ impl File {
     }
 }
 
-/// The lines that differ, each after the step, resource and nodes that it belongs to.
+/// The differing lines, each preceded by its step, resource and nodes.
 fn diff(old: &str, new: &str) -> String {
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    // The length of the longest common subsequence from each pair of lines on.
+    // The length of the longest common subsequence for each pair of suffixes.
     let mut common = vec![vec![0_usize; new.len() + 1]; old.len() + 1];
     for (i, j) in (0..old.len()).rev().flat_map(|i| (0..new.len()).rev().map(move |j| (i, j))) {
         common[i][j] = match old[i] == new[j] {

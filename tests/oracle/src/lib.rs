@@ -1,7 +1,7 @@
-//! What agents see under Pacemaker, as expected results for Systole; see `README.md`.
+//! Agent calls recorded under Pacemaker, as expected results for Systole; see `README.md`.
 //!
-//! A [`Scenario`] is played on a [`Stack`]: Pacemaker or Systole on lab hosts, or the simulator. The
-//! calls of its agents become a transcript, which a [`File`] compares with the recorded one.
+//! A [`Scenario`] runs on a [`Stack`]: Pacemaker or Systole on lab hosts, or the simulator. The calls of its
+//! agents become a transcript, which a [`File`] compares with the recorded one.
 
 #![forbid(unsafe_code)]
 
@@ -29,36 +29,36 @@ pub const AGENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/agents");
 /// The OCF provider of the resource agents.
 pub const PROVIDER: &str = "oracle";
 
-/// The types of the resource agent with their metadata: it follows OCF 1.1, or OCF 1.0.
+/// The resource agent types and their metadata, one for OCF 1.1 and one for OCF 1.0.
 pub const TYPES: [(&str, &str); 2] = [
     ("recorder", include_str!("../agents/recorder.xml")),
     ("legacy", include_str!("../agents/legacy.xml")),
 ];
 
-/// How often the calls are read.
+/// Polling interval for new calls.
 const TICK: Duration = Duration::from_millis(250);
-/// How long there must be no new call before the DC is asked whether it is idle.
+/// Time without new calls before checking whether the DC is idle.
 const QUIET: Duration = Duration::from_secs(1);
 /// How long an idle cluster is watched. Every recurring monitor runs within this time.
 const WATCH: Duration = Duration::from_millis(2500);
-/// How long a step may take.
+/// Timeout of a step.
 const STEP_MAX: Duration = Duration::from_secs(180);
 
 /// A running cluster with the recording agents.
 pub trait Stack {
-    /// Carries out a part of a step.
+    /// Executes one action of a step.
     fn perform(&mut self, action: &Action);
-    /// Lets time pass, and returns the calls of agents since the last time.
+    /// Advances time, and returns the agent calls since the previous invocation.
     fn pass(&mut self, time: Duration) -> Vec<Call>;
-    /// Whether there is a DC, and it has nothing to do.
+    /// Whether there is an idle DC.
     fn is_idle(&mut self) -> bool;
     /// The CIB, as XML.
     fn cib(&mut self) -> String;
-    /// The nodes that have lost their power since the last time.
+    /// The nodes that lost power since the previous invocation.
     fn fenced(&mut self) -> Vec<String>;
 }
 
-/// Plays a scenario and returns its transcript.
+/// Runs a scenario and returns its transcript.
 pub fn play(scenario: &Scenario, stack: &mut dyn Stack) -> String {
     let mut transcript = Transcript::new(scenario);
     for step in &scenario.steps {
@@ -74,7 +74,7 @@ pub fn play(scenario: &Scenario, stack: &mut dyn Stack) -> String {
     transcript.into_text()
 }
 
-/// Waits until the DC is idle and agents only repeat their monitors; `false` if that never happens.
+/// Waits until the DC is idle and only recurring monitors run; `false` on timeout.
 fn settle(stack: &mut dyn Stack, transcript: &mut Transcript) -> bool {
     let (mut now, mut quiet_from) = (Duration::ZERO, Duration::ZERO);
     while now < STEP_MAX {

@@ -1,15 +1,15 @@
-//! The language of scenarios; `README.md` describes it.
+//! The scenario language; `README.md` describes it.
 
 use std::time::Duration;
 
 use crate::configuration::{self, Configuration};
 use crate::{NODES, Outcome};
 
-/// A configuration and what happens to it.
+/// A configuration and a sequence of steps.
 pub struct Scenario {
-    /// Ends every id, so that scenarios can share a cluster.
+    /// Appended to every id, so that scenarios can share a cluster.
     pub(crate) suffix: String,
-    /// Whether the order of calls for different resources is left to chance.
+    /// Whether the order of calls for different resources is nondeterministic.
     pub(crate) unordered: bool,
     pub(crate) steps: Vec<Step>,
 }
@@ -17,12 +17,12 @@ pub struct Scenario {
 /// Actions after which the cluster settles.
 pub(crate) struct Step {
     pub(crate) text: String,
-    /// Whether its calls are left out: it only prepares the next step.
+    /// Whether this is a setup step, whose calls are omitted from the transcript.
     pub(crate) silent: bool,
     pub(crate) actions: Vec<Action>,
 }
 
-/// What `crm_resource` is asked to do.
+/// A `crm_resource` command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tool {
     /// `--cleanup`
@@ -50,50 +50,44 @@ pub enum Action {
     Delete(String),
     /// Run `crm_resource`.
     Tool {
-        /// Its command.
         tool: Tool,
-        /// The resource's id.
         resource: String,
-        /// The node, if one is named.
         node: Option<String>,
     },
-    /// Change how the agent answers.
+    /// Override the agent's result.
     Fault {
-        /// The node.
         node: String,
-        /// The resource, as its agent knows it.
+        /// The resource name that the agent sees.
         resource: String,
         /// The action, or `probe`.
         action: String,
-        /// The answer; `None` for the normal one.
+        /// The result; `None` for the normal one.
         outcome: Option<Outcome>,
         /// Whether only the next call is affected.
         once: bool,
     },
-    /// Change a resource behind the cluster's back.
+    /// Change a resource's state outside the cluster's control.
     State {
-        /// The node.
         node: String,
-        /// The resource, as its agent knows it.
+        /// The resource name that the agent sees.
         resource: String,
-        /// The exit status of its monitor; `None` if it does not run.
+        /// The monitor's exit status; `None` if the resource is not running.
         status: Option<i32>,
     },
     /// Shut down the daemons of a node.
     Shutdown(String),
-    /// Have a node's daemons die, and wait until it has been fenced.
+    /// Kill a node's daemons, and wait until it has been fenced.
     Crash(String),
     /// Start the daemons of a node.
     Join(String),
-    /// Let time pass.
     Wait(Duration),
 }
 
 impl Scenario {
-    /// Reads a scenario, and appends `suffix` to every id.
+    /// Parses a scenario, and appends `suffix` to every id.
     ///
     /// # Errors
-    /// The first line that is not understood.
+    /// The first invalid line.
     pub fn parse(text: &str, suffix: &str) -> Result<Scenario, String> {
         let mut configuration = Configuration::new(suffix);
         let mut scenario = Scenario { suffix: suffix.into(), unordered: false, steps: Vec::new() };
@@ -174,7 +168,7 @@ fn tool(verb: &str) -> Option<Tool> {
     })
 }
 
-/// Something that happens to a resource or to its agent.
+/// Parses an event that affects a resource or its agent.
 fn event(node: String, resource: String, words: &[&str]) -> Option<Action> {
     let once = words.last() == Some(&"once");
     let (action, outcome) = match words[..words.len() - usize::from(once)] {

@@ -32,12 +32,12 @@ impl Transcript {
         Transcript { suffix, unordered, text, calls, monitors, watched }
     }
 
-    /// Adds calls. If any is not a repeated monitor, returns for how long they may still run.
+    /// Adds calls. If any is not a repeated monitor, returns how long they may still run.
     pub(crate) fn add(&mut self, calls: Vec<Call>) -> Option<Duration> {
         let mut runs_for = None;
         for call in calls {
             let call = call.without_suffix(&self.suffix);
-            // Where a fence device runs depends on the scenarios before.
+            // The placement of a fence device depends on earlier scenarios.
             if call.resource().starts_with("fence-") || self.repeats(&call) {
                 continue;
             }
@@ -62,7 +62,7 @@ impl Transcript {
         self.monitors.insert((resource, node, interval.to_owned()), normal.clone()) == Some(normal)
     }
 
-    /// From now on, monitors that run count as still recurring.
+    /// Starts recording which monitors still recur.
     pub(crate) fn watch_monitors(&mut self) {
         self.watched.clear();
     }
@@ -118,8 +118,8 @@ fn in_sequence(mut alerts: Vec<Call>) -> Vec<Call> {
     alerts
 }
 
-/// The calls for each resource. Variables that all of them have are listed once, and so are the calls of
-/// nodes that have the same ones. A call with a `*` has the notification lists of the last `*` line.
+/// The calls for each resource. Variables common to all calls are listed once, and nodes with identical calls
+/// are merged. A call with a `*` has the notification lists of the last `*` line.
 fn by_resource(title: &str, calls: &[Call]) -> Vec<String> {
     let mut resources: BTreeMap<&str, BTreeMap<&String, Vec<Normal>>> = BTreeMap::new();
     for call in calls {
@@ -169,7 +169,8 @@ fn by_resource(title: &str, calls: &[Call]) -> Vec<String> {
 fn order(calls: &[Call]) -> Option<String> {
     let calls: Vec<&Call> = calls.iter().filter(|call| call.action != "monitor").collect();
     let places: BTreeSet<_> = calls.iter().map(|call| (call.resource(), &call.node)).collect();
-    // Nothing orders a pre-notification with the calls of other resources, so it is listed as late as possible.
+    // A pre-notification is unordered relative to other resources' calls, so it is listed as late as
+    // possible.
     let (mut phases, mut deferred) = (Vec::new(), BTreeMap::new());
     for call in calls {
         let resource = call.resource().split(':').next().unwrap_or_default();

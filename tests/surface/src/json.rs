@@ -42,7 +42,8 @@ fn text(value: &Value) -> String {
 struct Walk<'a> {
     document: &'a Value,
     surface: Surface,
-    /// Whether the caller sends the data. A required field restricts a sender, and is a promise to a receiver.
+    /// Whether the caller sends the data. A required field is a restriction for a sender and a guarantee for
+    /// a receiver.
     is_input: bool,
     /// The references that are being expanded.
     open: Vec<&'a str>,

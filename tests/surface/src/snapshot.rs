@@ -1,4 +1,4 @@
-//! The snapshot files. An existing file is never written to.
+//! The snapshot files. An existing file is never modified.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};

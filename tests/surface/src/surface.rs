@@ -6,7 +6,7 @@ use std::fmt;
 /// The fact that the caller must supply an item.
 pub const REQUIRED: &str = "required";
 
-/// A part of the public surface. The name of an item is that of its parent, a space or a dot, and its own.
+/// A part of the public surface. An item's name is its parent's name, a space or a dot, and its own name.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Surface(BTreeMap<String, BTreeSet<String>>);
 

@@ -1,7 +1,7 @@
-//! Golden bytes of what programs of different releases send each other.
+//! Golden files for the wire formats used between releases.
 //!
-//! [`messages`] makes an example of each variant of a type, whatever it contains; [`check`] compares
-//! examples with a file in the tree. See "Change a message" in `CONTRIBUTING.md`.
+//! [`messages`] generates an example of each variant of any type; [`check`] compares examples with a file in
+//! the tree. See "Change a message" in `CONTRIBUTING.md`.
 
 #![forbid(unsafe_code)]
 
@@ -13,10 +13,10 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// An example of each variant of `T` and of everything in it, by name, encoded with postcard.
+/// A named, postcard-encoded example of each variant of `T` and of its nested types.
 ///
 /// # Panics
-/// If one of them cannot be read as it was written.
+/// If an example does not round-trip.
 pub fn messages<T: Serialize + DeserializeOwned>() -> Vec<(String, Vec<u8>)> {
     let encode = |value: &T| postcard::to_stdvec(value).expect("an example can be encoded");
     let all = sample::all::<T>().into_iter().map(|(name, value)| {
@@ -28,14 +28,14 @@ pub fn messages<T: Serialize + DeserializeOwned>() -> Vec<(String, Vec<u8>)> {
     all.collect()
 }
 
-/// Compares examples with those in `file`. Each line there has the version of the protocol that
-/// added the message, its name, and its bytes; `version` is the present one. What earlier versions
-/// have must not change. Returns the version that added each message.
+/// Compares examples with those in `file`. Each line has the protocol version that added the message, its
+/// name, and its bytes; `version` is the current one. Messages of earlier versions must not change. Returns
+/// the version that added each message.
 ///
-/// With `UPDATE_EXPECT=1` the file is written, except for what belongs to earlier versions.
+/// `UPDATE_EXPECT=1` rewrites the file, except for the messages of earlier versions.
 ///
 /// # Panics
-/// If there is a difference, with an explanation of what to do.
+/// If there is a difference, with instructions for resolving it.
 pub fn check(
     file: impl AsRef<Path>,
     version: u8,
@@ -67,13 +67,13 @@ pub fn check(
     since
 }
 
-/// How examples differ from what is in a file.
+/// The differences between the examples and a file.
 struct Compared {
-    /// The file as it should be.
+    /// The expected contents of the file.
     lines: String,
     /// The version that added each message.
     since: BTreeMap<String, u8>,
-    /// Messages of the present version that are different, missing, or not in the file.
+    /// Messages of the current version that are different, missing, or not in the file.
     changed: Vec<String>,
     /// Messages of earlier versions that are different or missing.
     broken: Vec<String>,
@@ -105,7 +105,7 @@ fn compare(text: &str, version: u8, examples: &[(String, Vec<u8>)]) -> Compared 
     Compared { lines, since, changed, broken }
 }
 
-/// The lines of a file: by name, the version and the bytes.
+/// Parses a file into the version and bytes of each message, by name.
 fn read(text: &str) -> BTreeMap<String, (u8, String)> {
     let line = |line: &str| {
         let (version, rest) = line.split_once(' ')?;
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn what_an_earlier_version_has_must_not_change() {
         let known = "2 A: 01\n3 B: 02\n";
-        // The examples, which messages have changed, and which of an earlier version.
+        // The examples, the expected changed messages, and the expected broken messages.
         type Case =
             (&'static [(&'static str, u8)], &'static [&'static str], &'static [&'static str]);
         let cases: [Case; 5] = [

@@ -1,8 +1,8 @@
-//! Examples of a type, made by "reading" it from nothing: whatever is asked for is made up.
+//! Generates examples of a type with a deserializer that synthesizes every requested value.
 //!
-//! The first example has the first variant of every enum. Then each variant of each enum gets one in
-//! which the enums beside it have their first variant. So the examples of a type do not depend on
-//! what else there is, and remain when something is added.
+//! The first example has the first variant of every enum. Then each variant of each enum gets an example in
+//! which its sibling enums have their first variant. So examples are independent of other variants, and stay
+//! the same when a variant is added.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-/// An example of each variant of `T` and of everything in it. Its name lists the variants in it.
+/// An example of each variant of `T` and of its nested types, named after the variants that it contains.
 pub(crate) fn all<T: DeserializeOwned>() -> Vec<(String, T)> {
     let (mut open, mut found) = (vec![Vec::new()], Vec::new());
     while let Some(chosen) = open.pop() {
@@ -35,20 +35,20 @@ pub(crate) fn all<T: DeserializeOwned>() -> Vec<(String, T)> {
 /// An enum in an example.
 struct Found {
     variants: &'static [&'static str],
-    /// The number of the enum around it.
+    /// The index of the enclosing enum.
     inside: Option<usize>,
 }
 
 struct Maker {
-    /// The variant of each enum, in the order of reading; the first one where none is given.
+    /// The variant of each enum, in deserialization order; defaults to the first variant.
     chosen: Vec<usize>,
     enums: Vec<Found>,
-    /// The enum that is being read.
+    /// The enum that is being deserialized.
     inside: Option<usize>,
 }
 
 impl Maker {
-    /// Whether all enums before this one have their first variant, except for those around it.
+    /// Whether all preceding enums have their first variant, except for the enclosing ones.
     fn is_first_beside(&self, at: usize) -> bool {
         let mut around = vec![at];
         while let Some(next) = around.last().and_then(|last| self.enums[*last].inside) {
@@ -101,8 +101,7 @@ impl<'de> Deserializer<'de> for &mut Maker {
         deserialize_char => visit_char('c'),
         deserialize_str => visit_str("text"),
         deserialize_string => visit_str("text"),
-        // The same as a list of them: postcard makes no difference. Where an encoded CIB operation is
-        // expected, a 7 is one.
+        // Postcard encodes bytes like a sequence of `u8`. 7 is also a valid encoded CIB operation.
         deserialize_bytes => visit_bytes(&[7]),
         deserialize_byte_buf => visit_bytes(&[7]),
         deserialize_unit => visit_unit(),
@@ -182,7 +181,7 @@ impl<'de> Deserializer<'de> for &mut Maker {
     }
 }
 
-/// So many items.
+/// A sequence of this length.
 struct Items<'a>(&'a mut Maker, usize);
 
 impl<'de> SeqAccess<'de> for Items<'_> {
@@ -215,7 +214,7 @@ impl<'de> MapAccess<'de> for Items<'_> {
     }
 }
 
-/// The variant of the enum with this number.
+/// The variant of the enum with this index.
 struct Choice<'a>(&'a mut Maker, usize);
 
 impl<'de> EnumAccess<'de> for Choice<'_> {

@@ -1,7 +1,6 @@
-//! Conformance suites of an independent implementation, from the directory
-//! `shared/conformance` beside the repository, with a ratchet: cases that have passed once must
-//! keep passing. Cases that are not run, because what they ask for has no meaning here, are listed
-//! with the reason in `daemons-omitted.txt`.
+//! Conformance suites of an independent implementation, from the directory `shared/conformance` next to the
+//! repository, with a ratchet: cases that have passed once must keep passing. Cases that do not apply to
+//! Systole are listed with the reason in `daemons-omitted.txt`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -15,10 +14,9 @@ use crate::{PROFILE, built, root};
 
 /// The suites that run tools on files. Each suite has a list in `tests/conformance`.
 pub(crate) const OFFLINE: [&str; 3] = ["scheduler", "cli", "upgrade"];
-/// The suite that only has data: `tests-daemons` runs its cases, as root.
+/// The data-only suite: `tests-daemons` runs its cases, as root.
 pub(crate) const DAEMONS: &str = "daemons";
 
-/// One suite.
 pub(crate) struct Suite {
     name: &'static str,
     folder: PathBuf,
@@ -38,7 +36,7 @@ pub(crate) fn suites(root: &Path, names: &[&'static str]) -> Result<Vec<Suite>, 
     }
 }
 
-/// Runs the suites side by side with this `systole`. An error if a listed case does not pass.
+/// Runs the suites in parallel with this `systole`. Fails if a listed case does not pass.
 pub(crate) fn check(suites: &[Suite], systole: &Path) -> anyhow::Result<()> {
     let results = std::thread::scope(|scope| {
         let start = |suite| scope.spawn(move || Suite::failures(suite, &root(), systole));
@@ -53,7 +51,7 @@ pub(crate) fn check(suites: &[Suite], systole: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The cases of a list. Its first line has their number, so that a lost line is noticed.
+/// Parses a list of cases. The first line has their count, so that a lost line is detected.
 fn listed(text: &str) -> anyhow::Result<BTreeSet<String>> {
     let (first, cases) = text.split_once('\n').unwrap_or((text, ""));
     let count = first.strip_prefix("# ").and_then(|rest| rest.strip_suffix(" cases"));
@@ -85,7 +83,7 @@ impl Suite {
         listed(&text).with_context(|| path.display().to_string())
     }
 
-    /// The file that it cannot do without: its runner, or its cases.
+    /// The suite's required file: its runner, or its cases.
     fn file(&self) -> PathBuf {
         self.folder.join(if self.name == DAEMONS { "cases.json" } else { "run.py" })
     }
@@ -142,7 +140,7 @@ impl Suite {
     }
 }
 
-/// Has a runner write its results to `out`; returns the names of the cases that pass.
+/// Runs a runner that writes its results to `out`; returns the names of the cases that pass.
 fn results(mut command: Command, out: &Path) -> anyhow::Result<BTreeSet<String>> {
     match std::fs::remove_file(out) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -150,8 +148,8 @@ fn results(mut command: Command, out: &Path) -> anyhow::Result<BTreeSet<String>>
         }
         _ => {}
     }
-    // The runner's status says whether all cases pass, but here the list decides. A runner that has
-    // crashed has written no result.
+    // The exit status only shows whether all cases pass, but the list decides here. A runner that crashed has
+    // written no result.
     let status = command.arg("--json").arg(out).status().context("cannot run the runner")?;
     let text = std::fs::read_to_string(out)
         .with_context(|| format!("there is no result in {} ({status})", out.display()))?;
@@ -184,7 +182,7 @@ fn passing(document: &Value) -> anyhow::Result<BTreeSet<String>> {
     Ok(cases.iter().filter(passed).filter_map(name).collect())
 }
 
-/// A folder with links to the binary under all names that the suites call.
+/// Creates a directory with symlinks to the binary under all names that the suites call.
 fn links(folder: &Path, systole: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(folder)?;
     let output = Command::new(systole).arg("--tool-names").output()?;

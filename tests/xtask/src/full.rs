@@ -134,7 +134,7 @@ pub(crate) fn list() {
     GROUPS.iter().for_each(|group| println!("{:13}{}", group.name, group.contents));
 }
 
-/// Runs the named groups, or all. With `resume`, groups that have passed since the last new run are left out.
+/// Runs the named groups, or all. With `resume`, skips the groups that have passed since the last fresh run.
 pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
     let groups = select(names)?;
     let mut record = Record::open(target().join("full-test.txt"))?;
@@ -169,7 +169,7 @@ fn select(names: &[&str]) -> anyhow::Result<Vec<&'static Group>> {
     Ok(GROUPS.iter().filter(|group| names.is_empty() || names.contains(&group.name)).collect())
 }
 
-/// Installs and builds what the groups need.
+/// Installs and builds the groups' prerequisites.
 pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
     if needs_release {
         packages::can_install().map_err(|reason| anyhow!(reason))?;

@@ -44,12 +44,12 @@ const SMOKE: [&str; 10] = [
 const NEEDS_SUITES: &str =
     "(package(cli-operator) & binary(=text)) | (package(crm-scheduler) & binary(=replanning))";
 
-/// What to do about steps that cannot run here.
+/// The policy for steps that cannot run on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Missing {
     /// Report them as skipped.
     Skip,
-    /// The same, and skip all that need root even if this is root.
+    /// Like `Skip`, and also skip steps that need root even when running as root.
     SkipRoot,
     /// Fail before anything is built.
     Fail,

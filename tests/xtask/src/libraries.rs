@@ -1,7 +1,7 @@
 //! `cargo xtask libraries`: Corosync's client libraries as shared objects.
 //!
-//! Rust's own shared objects have no room for the versions that programs ask for, so these are linked from a
-//! static library. Each contains only its own functions.
+//! Shared objects built by rustc cannot carry the symbol versions that programs require, so these are linked
+//! from a static library. Each contains only its own functions.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -16,13 +16,13 @@ use crate::{RELEASE, built, cargo, quiet, root, run};
 struct Library {
     /// Without `lib` and `.so`.
     name: &'static str,
-    /// The number in its name.
+    /// The major version in the soname.
     number: u32,
-    /// The version of its first functions.
+    /// The symbol version of the library's original functions.
     version: &'static str,
-    /// Those functions.
+    /// The functions with that version.
     versioned: &'static [&'static str],
-    /// Those that came later, which have no version.
+    /// Functions added later, which are unversioned.
     others: &'static [&'static str],
 }
 
@@ -181,7 +181,7 @@ const LIBRARIES: [Library; 6] = [
 
 const USAGE: &str = "usage: cargo xtask libraries [--profile PROFILE] [--to FOLDER]";
 
-/// Makes the libraries. Those of an existing build with `--profile` are linked, instead of a new one.
+/// Builds the libraries. With `--profile`, links them from an existing build instead of a new one.
 pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     let (mut profile, mut to) = (None, root().join("target/libraries"));
     let mut words = words.iter();
@@ -201,7 +201,7 @@ pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Links the libraries from the static one in the folder `built`, where they are kept for the next time.
+/// Links the libraries from the static library in the directory `built`, which also caches them.
 pub(crate) fn link(built: &Path, to: &Path) -> anyhow::Result<()> {
     let archive = built.join("libmembership_libraries.a");
     ensure!(archive.exists(), "{} is missing: build membership-libraries first", archive.display());
@@ -211,7 +211,7 @@ pub(crate) fn link(built: &Path, to: &Path) -> anyhow::Result<()> {
     LIBRARIES.iter().try_for_each(|library| library.provide(&archive, &kept, to))
 }
 
-/// Whether the file was made after the others.
+/// Whether the file is newer than the others.
 fn is_newest(file: &Path, others: &[&Path]) -> anyhow::Result<bool> {
     if !file.exists() {
         return Ok(false);
@@ -226,21 +226,22 @@ impl Library {
         self.versioned.iter().chain(self.others).copied()
     }
 
-    /// Puts the library into the folder `to`: that in `kept`, if it was linked from this archive.
+    /// Writes the library to the directory `to`, reusing the copy in `kept` if it was linked from this
+    /// archive.
     fn provide(&self, archive: &Path, kept: &Path, to: &Path) -> anyhow::Result<()> {
         let name = format!("lib{}.so.{}", self.name, self.number);
         let (ours, kept) = (to.join(&name), kept.join(&name));
-        // This program knows what has to be in it.
+        // The symbol lists are compiled into this program, so it is an input too.
         if is_newest(&kept, &[archive, &std::env::current_exe()?])? {
             fs::copy(&kept, &ours)?;
         } else {
             self.link(archive, to, &name)?;
-            // Others may be about to use it, or to do the same.
+            // Replace atomically: other processes may be reading or writing the cached copy.
             let new = kept.with_extension(std::process::id().to_string());
             fs::copy(&ours, &new)?;
             fs::rename(&new, &kept)?;
         }
-        // For programs that are linked with it.
+        // The development symlink, for linking programs.
         let plain = to.join(format!("lib{}.so", self.name));
         if !plain.exists() {
             symlink(&name, plain)?;
@@ -251,7 +252,7 @@ impl Library {
     fn link(&self, archive: &Path, to: &Path, name: &str) -> anyhow::Result<()> {
         let part = |end: &str| to.join(format!("{}.{end}", self.name));
         let (object, list, versions) = (part("o"), part("symbols"), part("versions"));
-        // What these functions need, in one object.
+        // Collect these functions and their dependencies in one object.
         let mut gather = Command::new("ld");
         gather.args(["-r", "-o"]).arg(&object);
         self.functions().for_each(|function| _ = gather.args(["-u", function]));
@@ -268,10 +269,10 @@ impl Library {
             link.arg(format!("-Wl,--version-script={}", versions.display()));
         }
         quiet(&mut link)?;
-        // The linker makes it executable, which only programs are to be.
+        // The linker sets the executable bits, which libraries must not have.
         fs::set_permissions(to.join(name), fs::Permissions::from_mode(0o644))?;
         for file in [object, list, versions] {
-            // Not all of them have to be there.
+            // Some of the files may not exist.
             let _ = fs::remove_file(file);
         }
         Ok(())
@@ -282,7 +283,7 @@ impl Library {
 mod tests {
     use super::*;
 
-    /// The library with the same functions as Corosync's has no others.
+    /// The crate has no functions beyond those of Corosync's libraries.
     #[test]
     fn every_function_of_the_crate_is_in_a_library() {
         let source = root().join("membership/libraries/src");

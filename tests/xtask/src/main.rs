@@ -1,4 +1,4 @@
-//! `cargo xtask`: runs the tests, and makes the packages. See [`USAGE`].
+//! `cargo xtask`: runs the tests and builds the packages. See [`USAGE`].
 
 #![forbid(unsafe_code)]
 
@@ -109,8 +109,8 @@ fn built(profile: &str) -> PathBuf {
 fn in_repository(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
-    // Cargo has set these for this program. Some build scripts read them, and would run again whenever Cargo
-    // is called without `xtask` in between.
+    // Cargo sets these for this program. Some build scripts read them, and would rerun whenever Cargo is
+    // called without `xtask` in between.
     let is_ours =
         |name: &str| ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|p| name.starts_with(p));
     for (name, _) in std::env::vars_os() {
@@ -138,7 +138,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command that must succeed; its output matters only if it does not.
+/// Runs a command that must succeed, and shows its output only on failure.
 fn quiet(command: &mut Command) -> anyhow::Result<()> {
     output(command).map(|_| ())
 }
@@ -171,7 +171,7 @@ fn chaos(arguments: &[String]) -> anyhow::Result<()> {
     run(chaos.args(arguments).env("SYSTOLE_BIN", built(PROFILE).join("systole")))
 }
 
-/// Makes web pages of the operator's manual.
+/// Renders the operator's manual as HTML.
 fn manual() -> anyhow::Result<()> {
     let status = in_repository("mdbook").args(["build", "manual"]).status();
     let status = status.context("cannot run mdbook; 'cargo install mdbook' installs it")?;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::{PROFILE, built, cargo, quiet, run, target};
 
-/// The version that is installed if there is none.
+/// The version to install if nextest is missing.
 const VERSION: &str = "0.9.143";
 
 /// Every command selects the whole workspace. With fewer packages Cargo would enable other features of the
@@ -13,10 +13,10 @@ const VERSION: &str = "0.9.143";
 pub(crate) const WORKSPACE: [&str; 2] = ["--workspace", "--locked"];
 /// All programs and their tests, except for the end-to-end tests.
 const UNIT: [&str; 2] = ["--bins", "--tests"];
-/// The end-to-end tests. They need a command of their own, as Cargo ignores `--test` beside `--tests`.
+/// The end-to-end tests. They need a separate command, as Cargo ignores `--test` together with `--tests`.
 pub(crate) const END_TO_END: [&str; 2] = ["--test", "end-to-end"];
 
-/// Where `cargo-nextest` is installed if the user has none.
+/// The install location of `cargo-nextest` if the user does not have it.
 fn own_copy() -> PathBuf {
     target().join("tools/bin/cargo-nextest")
 }
@@ -76,12 +76,13 @@ pub(crate) fn tests(profile: &str, filter: &str, ignored: Ignored, programs: &Pa
     command
 }
 
-/// The same with the default profile and the build for tests.
+/// The command for unit tests, with the default profile and the test build.
 pub(crate) fn unit_tests(filter: &str, ignored: Ignored) -> Command {
     tests("default", filter, ignored, &built(PROFILE))
 }
 
-/// What to do with tests that are marked `#[ignore]` because they need root, packages or the conformance suites.
+/// The policy for tests that are marked `#[ignore]` because they need root, packages or the conformance
+/// suites.
 #[derive(Clone, Copy)]
 pub(crate) enum Ignored {
     Skip,

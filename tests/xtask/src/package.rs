@@ -1,7 +1,7 @@
-//! `cargo xtask package`: packages for Debian and for distributions with RPM.
+//! `cargo xtask package`: Debian and RPM packages.
 //!
-//! Both are made from one tree of files, by the distributions' own tools. Manual pages, completion
-//! scripts and schemas are written by the program that is packed.
+//! Both are built from one file tree with the distributions' own tools. The packaged program generates the
+//! man pages, completion scripts and schemas.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -12,40 +12,40 @@ use anyhow::{Context, bail, ensure};
 
 use crate::{RELEASE, built, cargo, libraries, output, quiet, root, run};
 
-/// Who is responsible for the packages, unless `DEBFULLNAME` and `DEBEMAIL` say otherwise.
+/// The package maintainer, unless `DEBFULLNAME` and `DEBEMAIL` override it.
 const MAINTAINER: (&str, &str) = ("Systole developers", "systole@example.org");
-/// Where files for packages are in the repository.
+/// The repository directory with the packaging files.
 const SOURCES: &str = "cli/systole/package";
-/// The folders of the tools. Those in the second one are run by other programs only.
+/// The directories of the tools. The second is for tools that only other programs run.
 const SBIN: &str = "usr/sbin";
 const DAEMONS: &str = "usr/lib/pacemaker";
 const PAGES: &str = "usr/share/man";
-/// The folder of the client libraries. Those of Corosync may be installed as well, because other packages
-/// depend on them; `ld.so.conf.d/00-systole.conf` gives these the preference.
+/// The directory of the client libraries. Corosync's may be installed as well, because other packages depend
+/// on them; `ld.so.conf.d/00-systole.conf` gives ours precedence.
 const LIBRARIES: &str = "usr/lib/systole";
-/// The largest program that is packed, in MB, without its debug symbols.
+/// Size limit of a packaged program, in MB, without debug symbols.
 const LARGEST_MB: u64 = 25;
 
-/// A file of a package, and where it is in the repository.
+/// A file's path in the package and in the repository.
 type File = (&'static str, &'static str);
 
 struct Package {
     name: &'static str,
     program: &'static str,
-    /// The control file for Debian, and that for RPM if there is such a package.
+    /// The Debian control file, and the RPM spec if there is an RPM package.
     control: &'static str,
     spec: Option<&'static str>,
-    /// Whether it has the tools, the agents and the manual.
+    /// Whether the package contains the tools, the agents and the manual.
     is_main: bool,
-    /// Whether it is installed beside Corosync, and has none of its tools and libraries.
+    /// Whether the package coexists with Corosync, and omits Corosync's tools and libraries.
     keeps_corosync: bool,
-    /// The scripts that Debian runs: name, and file in [`SOURCES`].
+    /// Debian maintainer scripts: name, and file in [`SOURCES`].
     scripts: &'static [(&'static str, &'static str)],
     files: &'static [File],
     links: &'static [(&'static str, &'static str)],
 }
 
-/// The packages. One whose program has not been built is left out.
+/// A package is skipped if its program has not been built.
 const PACKAGES: [Package; 3] = [
     Package {
         name: "systole",
@@ -113,7 +113,7 @@ const PACKAGES: [Package; 3] = [
     },
 ];
 
-/// What all packages with the tools have besides.
+/// Additional files of all packages that contain the tools.
 const FILES: [File; 11] = [
     ("etc/logrotate.d/pacemaker", "cli/systole/logrotate/systole"),
     ("etc/needrestart/conf.d/systole.conf", "cli/systole/package/needrestart.conf"),
@@ -130,19 +130,18 @@ const FILES: [File; 11] = [
     ("usr/lib/tmpfiles.d/systole.conf", "cli/systole/package/tmpfiles.conf"),
     ("usr/share/systole/schema.json", "manual/src/schema.json"),
 ];
-/// By these names other programs find the units: `pcs`, roles of Ansible, `After=` lines.
+/// Unit aliases used by `pcs`, Ansible roles and `After=` lines.
 const LINKS: [(&str, &str); 2] = [
     ("usr/lib/systemd/system/pacemaker.service", "systole.service"),
     ("usr/lib/systemd/system/pacemaker_remote.service", "systole-remote.service"),
 ];
 
-/// What the command line asks for.
 struct Options {
     deb: bool,
     rpm: bool,
-    /// An existing build with this profile is packed, instead of a new release build.
+    /// Package an existing build with this profile instead of a new release build.
     profile: Option<String>,
-    /// Pack quickly rather than small.
+    /// Favour packaging speed over size.
     is_for_tests: bool,
     version: String,
     to: PathBuf,
@@ -178,13 +177,13 @@ impl Options {
     }
 }
 
-/// Builds what the packages contain, and this program, with which tests make packages and libraries.
+/// Builds the packages' contents, and this program, which tests use to build packages and libraries.
 pub(crate) fn build() -> anyhow::Result<()> {
     let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
     run(build.args(["-p", "membership-libraries", "-p", "web-server", "-p", "tests-xtask"]))
 }
 
-/// Makes the packages.
+/// Builds the packages.
 pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     let mut options = Options::read(words)?;
     if options.profile.is_none() {
@@ -193,7 +192,7 @@ pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     let built = built(options.profile.as_deref().unwrap_or(RELEASE));
     fs::create_dir_all(&options.to)?;
     options.to = fs::canonicalize(&options.to)?;
-    // Several runs at a time, as of tests, do not disturb each other.
+    // A directory per process, so that concurrent runs, as in tests, do not interfere.
     let work = options.to.join(format!("work-{}", std::process::id()));
     let made = PACKAGES.iter().try_for_each(|package| {
         let program = built.join(package.program);
@@ -221,7 +220,7 @@ pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
     made.and_then(|()| removed.context("cannot remove what the packages were made from"))
 }
 
-/// An error if this program, which has no debug symbols any more, is too large.
+/// Fails if the stripped program is too large.
 fn check_size(program: &Path) -> anyhow::Result<()> {
     let size = fs::metadata(program)?.len().div_ceil(1_000_000);
     let name = program.file_name().unwrap_or_default().display();
@@ -233,7 +232,7 @@ fn check_size(program: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes the tree of the package's files.
+/// Populates the package's file tree.
 fn fill(tree: &Path, package: &Package, program: &Path) -> anyhow::Result<()> {
     let own = tree.join(SBIN).join(package.program);
     fs::create_dir_all(tree.join(SBIN))?;
@@ -248,7 +247,7 @@ fn fill(tree: &Path, package: &Package, program: &Path) -> anyhow::Result<()> {
         symlink(to, tree.join(at))?;
     }
     if package.is_main {
-        // Only the package that replaces Corosync puts the `dlm_stonith` of `dlm-controld` aside.
+        // Only the package that replaces Corosync diverts the `dlm_stonith` of `dlm-controld`.
         let is_ours = |name: &str| {
             let is_theirs = name.starts_with("corosync") || name.starts_with("dlm_stonith");
             // The web server has a page of its own.
@@ -266,13 +265,14 @@ fn fill(tree: &Path, package: &Package, program: &Path) -> anyhow::Result<()> {
     completion(tree, &own, package.program, &[])
 }
 
-/// Links to the program under the names of the tools and agents, and completion scripts.
+/// Installs symlinks for the tools and agents, and completion scripts.
 fn tools(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow::Result<()> {
     let names = output(Command::new(program).arg("--tool-names"))?;
     let names: Vec<&str> = names.lines().filter(|name| is_ours(name)).collect();
     for name in &names {
         let folder = match *name {
-            // The package `fence-agents` has these. If it is not installed, the daemon uses its own.
+            // The package `fence-agents` owns these. If it is not installed, the daemon uses its built-in
+            // agents.
             "fence_ipmilan" | "fence_kdump" | "fence_redfish" | "fence_sbd" | "fence_scsi" => {
                 continue;
             }
@@ -291,7 +291,7 @@ fn tools(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow:
     tools.chain(["systole"]).try_for_each(|name| completion(tree, program, name, &[name]))
 }
 
-/// The completion scripts for a command, as the program prints them.
+/// Installs the completion scripts that the program generates for a command.
 fn completion(tree: &Path, program: &Path, name: &str, words: &[&str]) -> anyhow::Result<()> {
     for (shell, file) in [
         ("bash", format!("usr/share/bash-completion/completions/{name}")),
@@ -304,7 +304,7 @@ fn completion(tree: &Path, program: &Path, name: &str, words: &[&str]) -> anyhow
     Ok(())
 }
 
-/// Links `at` to the program, with as many steps up as it is deep.
+/// Creates a relative symlink from `at` to the program.
 fn link(tree: &Path, at: &Path) -> anyhow::Result<()> {
     let folder = at.parent().unwrap_or(Path::new(""));
     fs::create_dir_all(tree.join(folder))?;
@@ -318,12 +318,12 @@ fn link(tree: &Path, at: &Path) -> anyhow::Result<()> {
     symlink(target, tree.join(at)).with_context(|| format!("cannot make {}", at.display()))
 }
 
-/// Compressed manual pages, each in the folder of its section.
+/// Installs compressed man pages, each in the directory of its section.
 fn manual(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow::Result<()> {
     let pages = tree.join(PAGES);
     fs::create_dir_all(&pages)?;
     quiet(Command::new(program).args(["man", "--all"]).arg(&pages))?;
-    // All are known before there are further folders among them.
+    // List all pages before creating subdirectories next to them.
     let all: Vec<fs::DirEntry> = fs::read_dir(&pages)?.collect::<Result<_, _>>()?;
     for page in all.iter().map(fs::DirEntry::path) {
         let name = page.file_name().unwrap_or_default().to_string_lossy();
@@ -339,7 +339,7 @@ fn manual(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow
     quiet(Command::new("gzip").args(["-9nr"]).arg(&pages))
 }
 
-/// Packs the tree for Debian.
+/// Builds the Debian package from the tree.
 fn deb(tree: &Path, package: &Package, options: &Options) -> anyhow::Result<()> {
     let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
     let architecture = architecture.trim();
@@ -374,7 +374,7 @@ fn deb(tree: &Path, package: &Package, options: &Options) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// What Debian wants to be told about each package.
+/// Writes the documentation files that Debian requires in each package.
 fn documentation(tree: &Path, package: &Package, version: &str) -> anyhow::Result<()> {
     let folder = tree.join("usr/share/doc").join(package.name);
     let (name, date) = (package.name, output(&mut git("%cD"))?);
@@ -408,7 +408,7 @@ fn contained() -> anyhow::Result<String> {
 
 /// The packages with the shared libraries that the program needs.
 fn libraries(tree: &Path, package: &Package) -> anyhow::Result<String> {
-    // The tool wants to be in a source package.
+    // The tool must run inside a source package.
     let folder = tree.with_extension("libraries");
     write(&folder.join("debian/control"), "Source: systole\n")?;
     let mut ask = Command::new("dpkg-shlibdeps");
@@ -418,7 +418,7 @@ fn libraries(tree: &Path, package: &Package) -> anyhow::Result<String> {
     Ok(list.context("dpkg-shlibdeps names no libraries")?.to_owned())
 }
 
-/// Packs the tree as RPM.
+/// Builds the RPM package from the tree.
 fn rpm(tree: &Path, name: &str, options: &Options) -> anyhow::Result<()> {
     let work = tree.with_extension("rpm");
     let spec = work.join(name);
@@ -442,8 +442,8 @@ fn rpm(tree: &Path, name: &str, options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A file of [`SOURCES`] with what is known by now. The versions of Corosync and Pacemaker are those
-/// that the tools say they have.
+/// Expands the placeholders in a file of [`SOURCES`]. The Corosync and Pacemaker versions are the ones that
+/// the tools report.
 fn template(name: &str, tree: &Path, version: &str) -> anyhow::Result<String> {
     let text = fs::read_to_string(root().join(SOURCES).join(name))?;
     if !text.contains("@PACEMAKER@") {
@@ -468,14 +468,14 @@ fn maintainer() -> String {
     format!("{} <{}>", variable("DEBFULLNAME", name), variable("DEBEMAIL", mail))
 }
 
-/// Asks for the date of the newest commit, so that the same commit gives the same packages.
+/// Queries the date of the newest commit, which makes the packages reproducible.
 fn git(format: &str) -> Command {
     let mut command = Command::new("git");
     command.args(["log", "-1"]).arg(format!("--format={format}")).current_dir(root());
     command
 }
 
-/// Writes a file that everybody may read, and the folders that it needs.
+/// Writes a world-readable file, creating its parent directories.
 fn write(path: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let what = || format!("cannot write {}", path.display());
     path.parent().map(fs::create_dir_all).transpose().with_context(what)?;

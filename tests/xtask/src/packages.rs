@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
-/// The packages for some tests.
+/// The packages for a set of tests.
 pub(crate) struct Packages {
     /// Each with a file that exists if it is installed.
     installed: &'static [(&'static str, &'static str)],
@@ -15,7 +15,7 @@ pub(crate) struct Packages {
 
 /// The packages for the gate.
 pub(crate) const GATE: Packages = Packages { installed: FOR_GATE, unpacked: &[], fetched: &[] };
-/// The additional ones for `--full`.
+/// Additional packages for `--full`.
 pub(crate) const FULL: Packages =
     Packages { installed: FOR_FULL, unpacked: UNPACKED, fetched: FETCHED };
 
@@ -109,8 +109,8 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("zsh", "/usr/bin/zsh"),
 ];
 
-/// Packages that are only unpacked, because they depend on Pacemaker's tools or on much that no test
-/// needs, or change the settings of this machine.
+/// Packages that are only unpacked, because they depend on Pacemaker's tools or on many unneeded packages, or
+/// change this machine's settings.
 const UNPACKED: &[&str] = &[
     "booth",
     "booth-pacemaker",
@@ -174,14 +174,14 @@ const UNPACKED: &[&str] = &[
     "sbd",
     "udev",
 ];
-/// Packages of PyPI with their versions, which Debian does not have: one makes a client from the
-/// description of the API, the other knows the messages that a collector of traces understands.
+/// PyPI packages that Debian lacks, with their versions: an OpenAPI client generator, and the message
+/// definitions of the trace collector protocol.
 const FETCHED: &[(&str, &str)] =
     &[("openapi-python-client", "0.29.1"), ("opentelemetry-proto", "1.46.2")];
-/// Where they are unpacked, each in a folder with its name, for the lab.
+/// The directory in which they are unpacked for the lab, one subdirectory per package.
 const UNPACKED_IN: &str = "/var/cache/systole-tests";
 
-/// Why the tests that need root and packages cannot run here, if so.
+/// Fails with the reason if tests that need root and packages cannot run here.
 pub(crate) fn can_install() -> Result<(), String> {
     use std::os::unix::fs::MetadataExt;
     if !std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
@@ -193,7 +193,7 @@ pub(crate) fn can_install() -> Result<(), String> {
     Ok(())
 }
 
-/// Installs the packages that are missing, after naming them.
+/// Prints and installs the missing packages.
 pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
     let absent = packages.installed.iter().filter(|(_, file)| !Path::new(file).exists());
     let absent: Vec<&str> = absent.map(|(package, _)| *package).collect();
@@ -234,7 +234,7 @@ pub(crate) fn install_postgresql_18() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs a package of PyPI in its own folder.
+/// Installs a PyPI package in its own directory.
 fn fetch((name, version): (&str, &str)) -> anyhow::Result<()> {
     println!("Installing {name} {version} in {UNPACKED_IN}");
     let script = format!(
@@ -248,7 +248,7 @@ fn fetch((name, version): (&str, &str)) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Unpacks a package in its own folder, without installing or running anything.
+/// Unpacks a package in its own directory, without installing or running anything.
 fn unpack(package: &str) -> anyhow::Result<()> {
     println!("Unpacking {package} in {UNPACKED_IN}");
     let downloads = Path::new(UNPACKED_IN).join("downloads");

@@ -9,7 +9,7 @@ use crate::{RELEASE, built, cargo, in_repository, output, quiet, run, target};
 
 /// The commit of release 0.1.0.
 pub(crate) const LAST_RELEASE: &str = "a314db98";
-/// The test that does it, in `tests/lab`.
+/// The upgrade test in `tests/lab`.
 pub(crate) const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgraded_node_by_node";
 
 /// Upgrades a cluster of this commit to the release build.
@@ -40,7 +40,7 @@ fn build(name: &str) -> anyhow::Result<PathBuf> {
     Ok(results.join(RELEASE).join("systole"))
 }
 
-/// Checks a commit out in a directory, which is kept for the next time.
+/// Checks out a commit in a directory, which is kept for reuse.
 fn check_out(commit: &str, to: &Path) -> anyhow::Result<()> {
     let mut git = in_repository("git");
     if to.exists() {

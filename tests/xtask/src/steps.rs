@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-/// How a step ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Passed(Duration),
     Failed(String),
     Skipped(String),
-    /// It passed in the run that this one resumes, on this version of the source.
+    /// The step passed in the resumed run, on this version of the source.
     PassedEarlier(String),
 }
 

@@ -67,7 +67,7 @@ const DRIVERS: [&str; 6] = [
     "membership-witness",
 ];
 
-/// Licences that are compatible with that of this project.
+/// Licences that are compatible with this project's.
 const LICENCES: [&str; 9] = [
     "Apache-2.0",
     "BSD-3-Clause",
@@ -102,7 +102,7 @@ fn packages() -> Vec<Value> {
     metadata(&["--no-deps"])
 }
 
-/// The same with all dependencies.
+/// The packages of the workspace and all their dependencies.
 fn all_packages() -> Vec<Value> {
     let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     metadata(&["--filter-platform", &platform])
@@ -163,7 +163,7 @@ fn the_machines_on_top_of_the_cib_do_not_touch_xml() {
     check("rule 5", |name, used| !machines.contains(&name) || used != "cib-xml");
 }
 
-/// A node holds documents, and passes them on.
+/// `crm-node` only stores and forwards documents.
 #[test]
 fn a_node_reads_no_attribute_of_a_document() {
     for file in sources("crm-node") {
@@ -282,7 +282,7 @@ fn only_listed_crates_are_built_in_two_versions() {
     assert_eq!(twice, TWICE);
 }
 
-/// Crates that call the operating system where no safe interface has what they need.
+/// Crates that make system calls for which no safe interface is sufficient.
 const UNSAFE: [&str; 12] = [
     "cli-hosts",
     "cli-systole",

@@ -1,5 +1,5 @@
-//! The modules of a crate use each other in one direction only, so that each can be understood with
-//! those below it. A module and its submodules count as one.
+//! The modules of a crate have no dependency cycles, so each can be understood from those below it. A module
+//! and its submodules count as one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,7 +17,7 @@ fn names(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|name| !name.is_empty())
 }
 
-/// Reads the file or folder `path` as part of `module`, which is `depth` levels above it.
+/// Reads the file or directory `path` as part of `module`, which is `depth` levels above it.
 fn read(path: &Path, module: &str, depth: usize, uses: &mut Uses) {
     if path.is_dir() {
         return entries(path).iter().for_each(|inner| read(inner, module, depth + 1, uses));
@@ -35,7 +35,7 @@ fn read(path: &Path, module: &str, depth: usize, uses: &mut Uses) {
     }
 }
 
-/// The modules of a crate that use each other in a circle, or connect two circles.
+/// The modules of a crate that are part of a cycle, or connect two cycles.
 fn circles(source: &Path) -> BTreeSet<String> {
     let (mut uses, mut origins) = (Uses::new(), BTreeMap::new());
     for path in entries(source) {
@@ -44,7 +44,7 @@ fn circles(source: &Path) -> BTreeSet<String> {
             read(&path, &module, 1, &mut uses);
             continue;
         }
-        // What the root re-exports belongs to the module that it comes from.
+        // Attribute re-exports of the crate root to their defining module.
         let root = fs::read_to_string(path).unwrap_or_default();
         for statement in root.split("use ").skip(1).filter_map(|text| text.split(';').next()) {
             let mut names = names(statement).filter(|name| !matches!(*name, "self" | "crate"));
@@ -59,7 +59,7 @@ fn circles(source: &Path) -> BTreeSet<String> {
         .flat_map(|(module, names)| names.iter().map(|name| (module.clone(), module_of(name))))
         .filter(|(from, to)| from != to && uses.contains_key(to))
         .collect();
-    // A module that uses no other one, or that no other one uses, is not part of a circle.
+    // A module without incoming or without outgoing edges is not part of a cycle.
     loop {
         let (from, to): (BTreeSet<_>, BTreeSet<_>) = edges.iter().cloned().unzip();
         let before = edges.len();

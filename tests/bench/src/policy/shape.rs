@@ -1,27 +1,26 @@
-//! CIBs of any size, for the policy engine to work on.
+//! Generates CIBs of any size as input for the policy engine.
 //!
-//! What they hold is what large clusters hold: single resources, groups, clones, promotable clones
-//! and bundles with constraints among them, and the history that each node has of each. Nothing in
-//! them is random, so the same shape is the same CIB everywhere.
+//! They resemble large clusters: primitives, groups, clones, promotable clones and bundles with constraints
+//! between them, and each node's operation history for each resource. Generation is deterministic.
 
 use std::io::{self, Write};
 
 use md5::{Digest, Md5};
 
-/// When everything in the history happened, seconds since the epoch.
+/// Timestamp of all history entries, in seconds since the epoch.
 const THEN: u32 = 1_700_000_000;
-/// Older than this project's: tools of other releases do not change a CIB of a newer feature set
-/// than their own.
+/// Older than Systole's, because other releases' tools refuse to change a CIB with a newer feature set than
+/// their own.
 const FEATURE_SET: &str = "3.15.0";
 const GROUP_SIZE: usize = 5;
 const INSTANCES: usize = 3;
 
-/// What the cluster is doing.
+/// The state of the generated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Everything runs where it belongs, but the second node was lost.
+    /// All resources are running as placed, but the second node was lost.
     NodeLost,
-    /// Everything was probed and nothing runs.
+    /// All resources were probed and are stopped.
     Cold,
 }
 
@@ -29,25 +28,25 @@ pub(crate) enum State {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) nodes: usize,
-    /// Primitives that are defined.
+    /// Number of configured primitives.
     pub(crate) resources: usize,
     pub(crate) state: State,
-    /// On how many nodes single resources and groups may run and were probed; all if `None`.
+    /// Number of nodes on which primitives and groups may run and were probed; all if `None`.
     pub(crate) spread: Option<usize>,
-    /// Single resources only, without constraints.
+    /// Only primitives, without constraints.
     pub(crate) independent: bool,
 }
 
-/// A primitive, with where it is.
+/// A primitive and its location.
 struct Primitive {
     id: String,
     class: &'static str,
     provider: Option<&'static str>,
     agent: &'static str,
-    /// The one parameter that it has, if any.
+    /// Its only parameter, if any.
     param: Option<(&'static str, String)>,
     hosts: Vec<usize>,
-    /// Nodes that know about it; all if `None`.
+    /// Nodes that have history for the primitive; all if `None`.
     known: Option<Vec<usize>>,
     promoted: Option<usize>,
     container: Option<String>,
@@ -115,7 +114,7 @@ impl Primitive {
         writeln!(out, "        </operations>\n      </primitive>")
     }
 
-    /// What `node`, the one of number `at`, recorded of it from call number `call` on.
+    /// Generates the primitive's history on `node`, whose index is `at`, with call ids starting at `call`.
     fn history(
         &self,
         out: &mut impl Write,
@@ -161,9 +160,10 @@ struct Cluster {
     groups: Vec<Vec<Primitive>>,
     clones: Vec<Primitive>,
     promotables: Vec<Primitive>,
-    /// Containers and connections of bundles, which history knows and configuration does not.
+    /// Implicit containers and connections of bundles, which appear in the history but not in the
+    /// configuration.
     implied: Vec<Primitive>,
-    /// What runs in the bundles.
+    /// Primitives inside bundles.
     bundled: Vec<Primitive>,
 }
 
@@ -250,7 +250,7 @@ impl Shape {
     /// Writes the CIB.
     ///
     /// # Errors
-    /// As `out` has them.
+    /// If writing to `out` fails.
     pub(crate) fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let cluster = self.cluster();
         writeln!(
@@ -334,7 +334,7 @@ impl Shape {
                     n % 4
                 )?;
             }
-            // What something depends on was defined before it, so there are no circles.
+            // Resources only depend on earlier ones, so there are no cycles.
             let (other, primary) = &tops[i * 7 / 11];
             if i % 6 == 5 && *other != *id {
                 let together = primary.hosts == primitive.hosts;
@@ -450,7 +450,7 @@ fn write_resources(cluster: &Cluster, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
-/// History of what runs inside of bundles.
+/// Writes the history of the resources inside bundles.
 fn write_guests(cluster: &Cluster, out: &mut impl Write) -> io::Result<()> {
     for connection in cluster.implied.iter().filter(|p| p.container.is_some()) {
         let guest = &connection.id;

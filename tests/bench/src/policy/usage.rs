@@ -1,4 +1,4 @@
-//! What a process, or a piece of this one, costs.
+//! Resource usage of a child process or of a closure.
 
 use std::io;
 use std::process::{Command, Stdio};
@@ -7,30 +7,30 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use nix::time::{ClockId, clock_gettime};
 
-/// What a process used from its start to its end.
+/// Resource usage over the lifetime of a process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
-    /// Processor time, of user and system.
+    /// User plus system CPU time.
     pub(crate) cpu: Duration,
-    /// The most memory that it had, in bytes. Never less than this process had when it started it:
-    /// whoever wants to compare stays small until then.
+    /// Peak memory, in bytes. At least the size of this process when it spawned the child, so this process
+    /// must stay small until then.
     pub(crate) peak: u64,
-    /// Whether it ended with status 0.
+    /// Whether the exit status was 0.
     pub(crate) success: bool,
 }
 
-/// Runs a program, without its output, and says what it used.
+/// Runs a program with its output discarded, and returns its resource usage.
 ///
 /// # Errors
-/// If it cannot be run.
+/// If the program cannot be run.
 pub(crate) fn of(command: &mut Command) -> anyhow::Result<Usage> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let child = command.spawn().with_context(|| format!("run {command:?}"))?;
     let pid = i32::try_from(child.id()).context("a process id fits")?;
     let mut status = 0;
-    // SAFETY: a `rusage` is numbers only, for which zeroes are values.
+    // SAFETY: `rusage` contains only integers, so all zeroes is a valid value.
     let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
-    // SAFETY: both pointers are to live variables of the types that the call wants.
+    // SAFETY: both pointers refer to live variables of the expected types.
     let ended = unsafe { libc::wait4(pid, &mut status, 0, &mut usage) };
     ensure!(ended == pid, "wait for {command:?}: {}", io::Error::last_os_error());
     let time = |t: libc::timeval| {
@@ -41,7 +41,7 @@ pub(crate) fn of(command: &mut Command) -> anyhow::Result<Usage> {
     Ok(Usage { cpu: time(usage.ru_utime) + time(usage.ru_stime), peak, success })
 }
 
-/// Processor time that `work` took, with what it made.
+/// Returns the CPU time and the result of `work`.
 ///
 /// # Errors
 /// If the clock cannot be read.

@@ -11,11 +11,11 @@ use crm_ipc::Client;
 
 use super::times::Times;
 
-/// How long the daemons get to write the whole CIB, which is not part of what is measured then.
+/// Time allowed for the daemons to write the whole CIB, so that this is excluded from the measurement.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// Makes the CIB about `size` bytes large, without what earlier changes have added. Templates do it without
-/// giving the cluster work.
+/// Pads the CIB to about `size` bytes and removes what earlier changes added. The padding consists of
+/// templates, which cause no cluster activity.
 pub(super) fn fill(client: &mut Client, size: usize) -> anyhow::Result<()> {
     let options = "/cib/configuration/crm_config/cluster_property_set[@id='bench']";
     client.ask(&cib(Operation::delete_xpath(options.to_owned())))?;
@@ -44,8 +44,8 @@ fn cib(operation: Operation) -> Request {
 /// A kind of change, with the request for each number.
 pub(super) type Kind = (&'static str, fn(String) -> Request);
 
-/// A node attribute stands for the result of an operation: both are written to the status, and a plan
-/// follows.
+/// A node attribute stands in for an operation result: both are written to the status and trigger the
+/// scheduler.
 pub(super) const KINDS: [Kind; 5] = [
     ("an option", |number| {
         let xml = format!(

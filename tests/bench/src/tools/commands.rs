@@ -31,7 +31,7 @@ fn summarize(name: String, times: Vec<Duration>) -> Times {
     Times::new(name, times, total)
 }
 
-/// Runs each command on a CIB file, in turns with Pacemaker's if `with_baseline`.
+/// Runs each command on a CIB file, alternating with Pacemaker's if `with_baseline`.
 pub(super) fn on_files(runs: usize, with_baseline: bool) -> anyhow::Result<Vec<Times>> {
     let directory = tempfile::tempdir()?;
     let [path, copy] = ["cib.xml", "copy.xml"].map(|name| directory.path().join(name));
@@ -69,8 +69,8 @@ fn once(tool: &Tool, arguments: &[&str], run: usize, cib: &Path) -> anyhow::Resu
     Ok(took)
 }
 
-/// Runs each command on a node other than the DC. A shell on the host takes the times, so that they
-/// do not include entering the host's namespaces.
+/// Runs each command on a node other than the DC. A shell on the host measures the times, so that they
+/// exclude entering the host's namespaces.
 pub(super) fn on_cluster(testbed: &Testbed, runs: usize) -> anyhow::Result<Vec<Times>> {
     testbed.wait_idle()?;
     let dc = testbed.wait_ready()?;

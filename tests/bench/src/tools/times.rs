@@ -7,13 +7,12 @@ use serde_json::{Value, json};
 /// The durations of repeated operations.
 pub(super) struct Times {
     pub(super) name: String,
-    /// Sorted.
     sorted: Vec<Duration>,
-    /// All of them together, from the first's begin to the last's end.
+    /// Elapsed time from the start of the first operation to the end of the last.
     total: Duration,
     /// Pacemaker's median, if it was measured.
     pub(super) other: Option<Duration>,
-    /// Processor time of all daemons meanwhile.
+    /// CPU time of all daemons during the operations.
     pub(super) cpu: Duration,
 }
 
@@ -23,7 +22,6 @@ impl Times {
         Times { name, sorted: times, total, other: None, cpu: Duration::ZERO }
     }
 
-    /// The percentile.
     pub(super) fn quantile(&self, percent: usize) -> Duration {
         let at = (self.sorted.len() * percent).div_ceil(100).max(1) - 1;
         self.sorted.get(at).copied().unwrap_or_default()
@@ -33,7 +31,7 @@ impl Times {
         self.sorted.len() as f64 / self.total.as_secs_f64().max(1e-9)
     }
 
-    /// Processor time of all daemons for each.
+    /// CPU time of all daemons per operation.
     pub(super) fn cpu_each(&self) -> Duration {
         self.cpu / u32::try_from(self.sorted.len().max(1)).unwrap_or(u32::MAX)
     }
