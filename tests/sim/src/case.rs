@@ -1,4 +1,4 @@
-//! Runs as text, and the search for the shortest one that still fails.
+//! Text form of a run, and shrinking of failing runs.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,14 +6,13 @@ use std::time::Duration;
 use crate::world::{Fault, Planned, duration, narrate, run_with};
 use crate::{Report, Scenario, draw};
 
-/// The maximum number of runs in the search for a shorter one.
+/// The maximum number of runs while shrinking.
 const TRIES_MAX: usize = 80;
 
-/// A run with its faults. As text it has a line for each of `nodes COUNT`, `seed NUMBER` and
-/// `faults for TIME`, and one `at TIME FAULT` for each fault; `#` begins a comment.
+/// A run with its faults. The text form has a line for each of `nodes COUNT`, `seed NUMBER` and `faults for
+/// TIME`, and one `at TIME FAULT` for each fault; `#` begins a comment.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// The scenario.
     pub scenario: Scenario,
     /// The faults, in order.
     pub faults: Vec<Planned>,
@@ -25,12 +24,11 @@ impl Case {
         Case { scenario: scenario.clone(), faults: draw(scenario) }
     }
 
-    /// Runs it.
     pub fn run(&self) -> Report {
         run_with(&self.scenario, &self.faults)
     }
 
-    /// Runs it and prints the events.
+    /// Runs the case and prints the events.
     pub fn narrate(&self) -> Report {
         narrate(&self.scenario, &self.faults)
     }
@@ -67,8 +65,8 @@ impl Case {
         Some(())
     }
 
-    /// Searches for a case with fewer faults that still fails: without half of them, then without
-    /// smaller parts, then without single ones, and finally with a shorter duration.
+    /// Searches for a smaller case that still fails: removes half of the faults, then smaller chunks, then
+    /// single faults, and finally shortens the duration.
     #[must_use]
     pub fn shrink(self, fails: impl Fn(&Case) -> bool) -> Case {
         let mut best = self;

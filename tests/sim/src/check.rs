@@ -1,4 +1,4 @@
-//! Checks the invariants as events happen: one function for each.
+//! Checks the invariants as events happen, with one function per invariant.
 
 mod votes;
 
@@ -14,11 +14,11 @@ use membership_quorum::Rules;
 use membership_totem::RingId;
 use votes::Farewells;
 
-/// The maximum number of fences of a host for one fault. A fence may hit the host after it has
-/// rebooted and so cause the next one, but with growing pauses.
+/// The maximum number of fences of a host for one fault. A fence may hit the host after it has rebooted and
+/// so cause the next one, but with increasing backoff.
 const CUTS_MAX: u32 = 4;
 
-/// The time limit for the reply to a request once the faults are over.
+/// Timeout for the reply to a request once the faults are over.
 pub const ANSWER_TIME: Duration = Duration::from_secs(20);
 
 /// How long a change of a secret may still take effect after its client was lost.
@@ -29,8 +29,7 @@ const IN_FLIGHT: Duration = Duration::from_secs(20);
 struct SecretSeen {
     /// The last acknowledged value, and the view of its acknowledgement.
     kept: Option<(String, u64)>,
-    /// Later values that were not acknowledged, and when they were requested: they may or may not
-    /// take effect.
+    /// Later unacknowledged values with their request times. They may or may not take effect.
     open: Vec<(String, Instant)>,
 }
 
@@ -41,19 +40,19 @@ impl SecretSeen {
     }
 }
 
-/// A client's request without a reply so far.
+/// A pending client request.
 struct Waiting {
     host: NodeId,
     asked: Instant,
-    /// Its mark in the CIB.
+    /// The request's mark in the CIB.
     mark: Option<Mark>,
 }
 
-/// Identifies a client's change in the CIB: there is an option for each host, and each change
-/// requested on that host sets it to a higher number.
+/// Identifies a client's change in the CIB: each host has an option, and each change requested on that host
+/// sets it to a higher number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Where the client is.
+    /// The client's host.
     pub host: NodeId,
     /// The option's new value.
     pub number: u64,
@@ -66,40 +65,40 @@ impl Mark {
     }
 }
 
-/// A point of the order in which the ring delivers messages for process groups.
+/// A position in the order in which the ring delivers process group messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Point {
-    /// The ring.
     pub ring: RingId,
-    /// The next ring, after a transitional view: only members that move there together are told the same.
+    /// After a transitional view, the next ring: only members that move there together get the same
+    /// deliveries.
     pub next: RingId,
-    /// The number of such messages so far.
+    /// The number of process group messages so far.
     pub message: u64,
 }
 
-/// What programs in a group were told since it last changed.
+/// The deliveries to a group's programs since its last membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Told {
     members: Vec<Process>,
     digest: u64,
 }
 
-/// Follows the events of a run; keeps the first violation.
+/// Observes the events of a run and keeps the first violation.
 #[derive(Default)]
 pub struct Checker {
-    /// Where each resource physically runs.
+    /// The hosts on which each resource actually runs.
     active: BTreeMap<String, BTreeSet<NodeId>>,
-    /// The node that last ran a resource, unless it has stopped it, was probed without finding it,
-    /// or was fenced since.
+    /// The node that last ran a resource, unless it has since stopped it, probed it as inactive, or been
+    /// fenced.
     holder: BTreeMap<String, NodeId>,
-    /// Virtual machines, each with the host that it runs on, or has run on last.
+    /// The current or last host of each virtual machine.
     guests: BTreeMap<NodeId, NodeId>,
     /// The transition key of the last start of each clone on each host.
     starts: BTreeMap<(String, NodeId), String>,
     /// The messages delivered to each node in each view.
     orders: BTreeMap<(u64, NodeId), Vec<(NodeId, u64)>>,
     views: BTreeMap<(u64, NodeId), Vec<NodeId>>,
-    /// How votes are counted.
+    /// The quorum rules.
     rules: Option<Rules>,
     farewells: Farewells,
     versions: BTreeMap<NodeId, Version>,
@@ -107,19 +106,18 @@ pub struct Checker {
     acknowledged: BTreeMap<NodeId, BTreeMap<u64, u64>>,
     waiting: BTreeMap<u64, Waiting>,
     secret: SecretSeen,
-    /// How often a host's power was cut since the last fault.
+    /// The number of power cuts of each host since the last fault.
     power_cuts: BTreeMap<NodeId, u32>,
     /// The digest of the CIB for each view and version, and the node that had it first.
     replicas: BTreeMap<(u64, Vec<NodeId>, Version), (NodeId, u64)>,
-    /// Hosts that are on although their fence device reported them off: their resources do not
-    /// count, because no other node can know about them. They must stop them as soon as they learn
-    /// of it.
+    /// Hosts that are on although their fence device reported them off. Their resources do not count, because
+    /// no other node can know about them. These hosts must stop them as soon as they learn of the fence.
     believed_off: BTreeSet<NodeId>,
-    /// The same for the node attributes, by view and number of delivered messages.
+    /// Like `replicas`, for the node attributes, by view and number of delivered messages.
     attributes: BTreeMap<(u64, Vec<NodeId>, usize), (NodeId, u64)>,
-    /// What each host's programs in a group have been told.
+    /// The deliveries to each host's programs in a group.
     told: BTreeMap<(Name, NodeId), Told>,
-    /// The same at the time of each message.
+    /// The digest of those deliveries at each message, and the node that had it first.
     told_at: BTreeMap<(Point, Name, Vec<Process>), (NodeId, u64)>,
     /// The first violation.
     pub violation: Option<String>,
@@ -133,8 +131,8 @@ impl Checker {
         self.require(hosts.len() < 2, || format!("invariant 1: {resource} is active on {hosts:?}"));
     }
 
-    /// Agents do not tell the instances of a clone apart, and a later plan may number them differently. But
-    /// a plan with two of them on a host has two starts there.
+    /// Agents do not distinguish the instances of a clone, and a later plan may renumber them. But a plan
+    /// with two instances on a host has two starts there.
     fn invariant_one_instance_on_a_host(
         &mut self,
         clone: &str,
@@ -165,7 +163,7 @@ impl Checker {
         }
     }
 
-    /// Only the quorum device's votes can be in one partition after the other.
+    /// Only the quorum device's votes can move from one partition to another.
     fn invariant_one_partition_is_quorate(&mut self, views: &[(NodeId, &View)]) {
         for (host, view) in views {
             let other = views.iter().find(|(other, _)| !view.members.contains(other));
@@ -214,7 +212,7 @@ impl Checker {
         for other in view.transitional_members.iter().filter(|o| **o != host) {
             let (mine, theirs) =
                 (self.orders.get(&(before.id, host)), self.orders.get(&(before.id, *other)));
-            // The other node may not have installed the view yet: compare what both have seen.
+            // The other node may not have installed the view yet: compare the common prefix.
             let (Some(mine), Some(theirs)) = (mine, theirs) else { continue };
             let common = mine.len().min(theirs.len());
             if mine[..common] != theirs[..common] {
@@ -353,7 +351,7 @@ impl Checker {
         view: &View,
         value: &str,
     ) {
-        // A node that does not know yet that it was left behind may have the old value.
+        // A node that has not yet noticed its exclusion may have the old value.
         let knows = |kept: &(String, u64)| view.quorate && view.id >= kept.1;
         let may = !self.secret.kept.as_ref().is_some_and(knows) || self.secret.may_be(value);
         self.require(may, || {
@@ -389,7 +387,6 @@ impl Checker {
 
 /// The events.
 impl Checker {
-    /// A checker for a cluster with these quorum rules.
     pub fn new(rules: Rules) -> Checker {
         Checker { rules: Some(rules), ..Checker::default() }
     }
@@ -405,7 +402,7 @@ impl Checker {
         }
     }
 
-    /// A resource has become active on a host, whose view had these members when the start began.
+    /// Records that a resource became active on a host. `members` is the host's view when the start began.
     pub fn started(&mut self, resource: &str, host: NodeId, members: &[NodeId]) {
         self.invariant_nothing_starts_elsewhere_before_a_fence(resource, host, members);
         self.holder.insert(resource.to_owned(), host);
@@ -413,8 +410,8 @@ impl Checker {
         self.invariant_at_most_one_active(resource);
     }
 
-    /// An instance of a clone has become active by the start with this transition key. There may be one on
-    /// each host.
+    /// Records that a clone instance became active through the start with this transition key. Each host may
+    /// have one instance.
     pub fn instance_started(&mut self, clone: &str, start: &str, host: NodeId) {
         self.active.entry(clone.to_owned()).or_default().insert(host);
         let last = self.starts.insert((clone.to_owned(), host), start.to_owned());
@@ -439,10 +436,10 @@ impl Checker {
         }
     }
 
-    /// What a host was asked for and has not reported, those on the same resource side by side.
-    /// Probes may come twice, because a daemon that has started looks for resources by itself; and
-    /// one that ends stops them, whatever is under way. Such stops have no tag. Plans do not order the
-    /// notifications about a fenced instance before what happens to the others; the executor does.
+    /// Checks a host's pending operations, which are grouped by resource. Exempt are probes, which a starting
+    /// daemon also runs on its own; the untagged stops of an exiting daemon, which ignore operations in
+    /// flight; and notifications, because the executor, not the plan, orders those about a fenced instance
+    /// before other operations.
     pub fn queued<'a>(&mut self, host: NodeId, operations: impl Iterator<Item = &'a Operation>) {
         let mut first: Option<&Operation> = None;
         let counts = |op: &&Operation| {
@@ -458,14 +455,14 @@ impl Checker {
         }
     }
 
-    /// A host has lost its power. Nothing runs there, but the other nodes must not assume that.
+    /// A host lost power. Nothing runs there, but the other nodes must not assume that.
     pub fn power_lost(&mut self, host: NodeId) {
         self.believed_off.remove(&host);
         self.active.values_mut().for_each(|hosts| _ = hosts.remove(&host));
         self.daemon_lost(host);
     }
 
-    /// A host has lost its daemon, which will not reply to pending requests.
+    /// A host's daemon died and will not reply to pending requests.
     pub fn daemon_lost(&mut self, host: NodeId) {
         self.waiting.retain(|_, waiting| waiting.host != host);
     }
@@ -487,12 +484,12 @@ impl Checker {
         self.guests_ended(host);
     }
 
-    /// A virtual machine runs on a host from now on.
+    /// A virtual machine started running on a host.
     pub fn guest_started(&mut self, guest: NodeId, host: NodeId) {
         self.guests.insert(guest, host);
     }
 
-    /// No virtual machine runs on a host any more: that is as good as a fence of those that did.
+    /// All virtual machines on a host have stopped, which is equivalent to fencing them.
     pub fn guests_ended(&mut self, host: NodeId) {
         let guests = &self.guests;
         self.holder.retain(|_, holder| guests.get(holder) != Some(&host));
@@ -503,19 +500,19 @@ impl Checker {
         self.believed_off.insert(host);
     }
 
-    /// A host's daemon has left after it could not stop these resources.
+    /// A host's daemon exited after failing to stop these resources.
     pub fn ended(&mut self, host: NodeId, left: &[String]) {
         self.believed_off.remove(&host);
         self.invariant_a_leaving_node_has_stopped_its_resources(host, left);
     }
 
-    /// A host's daemon has left in good order: its resources may be started elsewhere.
+    /// A host's daemon shut down cleanly, so its resources may be started elsewhere.
     pub fn left(&mut self, host: NodeId) {
         self.invariant_a_leaving_node_has_stopped_its_resources(host, &[]);
         self.fenced(host);
     }
 
-    /// Where a resource runs.
+    /// The hosts on which a resource runs.
     pub fn active(&self, resource: &str) -> Vec<NodeId> {
         self.active.get(resource).map(|a| a.iter().copied().collect()).unwrap_or_default()
     }
@@ -525,7 +522,7 @@ impl Checker {
         self.active.get(resource).is_some_and(|hosts| hosts.contains(&host))
     }
 
-    /// The votes of a view's members have been counted.
+    /// Checks the quorum decision of a view.
     pub fn votes(&mut self, view: &View) {
         self.invariant_quorate_views_hold_a_majority(view);
     }
@@ -537,7 +534,7 @@ impl Checker {
         self.invariant_transitional_members_saw_the_same_order(host, before, view);
     }
 
-    /// The quorate views of hosts that know who can reach them.
+    /// Checks the quorate views of the hosts whose membership is up to date.
     pub fn quorate(&mut self, views: &[(NodeId, &View)]) {
         self.invariant_one_partition_is_quorate(views);
     }
@@ -550,14 +547,14 @@ impl Checker {
         self.invariant_one_order_in_a_view(host, view, at);
     }
 
-    /// The programs in a group on a host are told that it has these members.
+    /// A group membership change was delivered to a host's programs.
     pub fn group_changed(&mut self, host: NodeId, at: Point, group: &Name, members: Vec<Process>) {
         let told = Told { members, digest: digest(&at) };
         self.told.insert((group.clone(), host), told);
         self.invariant_processes_that_know_each_other_see_the_same(host, at, group);
     }
 
-    /// They get a message.
+    /// A group message was delivered to a host's programs.
     pub fn group_message(
         &mut self,
         host: NodeId,
@@ -572,26 +569,25 @@ impl Checker {
         self.invariant_processes_that_know_each_other_see_the_same(host, at, group);
     }
 
-    /// A host's CIB has this version now.
+    /// Records the current version of a host's CIB.
     pub fn version(&mut self, host: NodeId, version: Version) {
         if let Some(old) = self.versions.insert(host, version) {
             self.invariant_versions_do_not_go_back(host, old, version);
         }
     }
 
-    /// A host in sync has this version with a CIB of this digest: it must be the same for all
-    /// members of the view.
+    /// Checks that a synchronized host's CIB has the same digest at this version as on all members of the
+    /// view.
     pub fn replica(&mut self, host: NodeId, view: &View, version: Version, digest: u64) {
         self.invariant_replicas_are_equal_at_equal_version(host, view, version, digest);
     }
 
-    /// A host has node attributes of this digest: they must be the same for all members after the
-    /// same messages.
+    /// Checks that a host's node attributes have the same digest as on all members after the same messages.
     pub fn attributes(&mut self, host: NodeId, view: &View, digest: u64) {
         self.invariant_node_attributes_are_equal(host, view, digest);
     }
 
-    /// A host has booted. The status is not stored, so the CIB's version may be lower.
+    /// A host has booted. The status section is not persisted, so the CIB's version may be lower.
     pub fn booted(&mut self, host: NodeId) {
         self.versions.remove(&host);
         self.farewells.forget(host);
@@ -602,7 +598,7 @@ impl Checker {
         self.waiting.insert(id, Waiting { host, asked: now, mark });
     }
 
-    /// A host replies to a client. Returns the mark of the change, if it was made.
+    /// A host replies to a client. Returns the mark of the change, if it succeeded.
     pub fn answered(&mut self, host: NodeId, id: u64, done: bool) -> Option<Mark> {
         let waiting = self.waiting.remove(&id);
         self.invariant_a_request_is_answered_once(host, id, waiting.is_some());
@@ -614,15 +610,15 @@ impl Checker {
         let views = self.acknowledged.entry(mark.host).or_default();
         let last = views.entry(view.id).or_default();
         *last = mark.number.max(*last);
-        // It may not have seen changes yet that others have acknowledged in this view.
+        // The host may not have seen changes yet that other hosts acknowledged in this view.
         let there = number_in(cib, mark.host);
         self.require(there >= mark.number, || {
             format!("invariant 4: node {} acknowledges a change that it does not have", mark.host)
         });
     }
 
-    /// A host has the same CIB as all members of the view. It must contain all changes acknowledged
-    /// in earlier views, if no other partition can acknowledge changes.
+    /// A host has synchronized its CIB with the view. The CIB must contain all changes acknowledged in
+    /// earlier views, if no other partition can acknowledge changes.
     pub fn synced(&mut self, host: NodeId, view: &View, cib: cib_xml::Node<'_>) {
         if view.quorate && view.exclusive {
             self.invariant_acknowledged_changes_are_present(host, cib, view.id);
@@ -655,28 +651,27 @@ impl Checker {
         self.invariant_no_start_with_an_outdated_secret(host, view, value);
     }
 
-    /// At the end: the value on a host's disk.
+    /// Final check of the secret's value on a host's disk.
     pub fn secret_in_the_end(&mut self, host: NodeId, value: Option<&str>) {
         self.invariant_all_have_the_last_acknowledged_secret(host, value.unwrap_or("nothing"));
     }
 
-    /// A DC carries out a plan. `missed` is the first thing that it has learned since it requested
-    /// the plan.
+    /// A DC executes a plan. `missed` is the first event that it received after requesting the plan.
     pub fn carries_out(&mut self, host: NodeId, missed: Option<&str>) {
         self.invariant_plans_are_not_outdated(host, missed);
     }
 
-    /// At the end: each host's CIB must contain all acknowledged changes.
+    /// Final check that each host's CIB contains all acknowledged changes.
     pub fn complete(&mut self, host: NodeId, cib: cib_xml::Node<'_>) {
         self.invariant_acknowledged_changes_are_present(host, cib, u64::MAX);
     }
 
-    /// The faults are over: the time limit of requests begins.
+    /// The faults are over, so the request timeout starts.
     pub fn healed(&mut self, now: Instant) {
         self.waiting.values_mut().for_each(|waiting| waiting.asked = now);
     }
 
-    /// Checks time limits after the faults are over.
+    /// Checks the timeouts after the faults are over.
     pub fn due(&mut self, now: Instant) {
         self.invariant_every_request_is_answered(now);
     }
@@ -688,7 +683,7 @@ fn digest(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// What the transition keys of a plan have in common: they are `ACTION:PLAN:CODE:DC`.
+/// The part that all transition keys of a plan share. A key is `ACTION:PLAN:CODE:DC`.
 fn plan_of(key: &str) -> Option<&str> {
     key.split_once(':').map(|(_, plan)| plan)
 }

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use cib_xml::{Kind, Node};
 
-/// Hashes eight bytes at a time. It need not resist deliberate collisions.
+/// Hashes eight bytes at a time. Not collision-resistant.
 struct Quick(u64);
 
 impl Hasher for Quick {
@@ -40,7 +40,7 @@ fn add(node: Node<'_>, digest: &mut Quick) {
             node.name().hash(digest);
             node.attrs().for_each(|attr| attr.hash(digest));
             node.all_children().for_each(|child| add(child, digest));
-            // The end of its children.
+            // Marks the end of the children.
             digest.write_u64(1);
         }
     }

@@ -1,4 +1,4 @@
-//! A simulated disk: what survives a loss of power, including partial writes.
+//! A simulated disk that models power loss, including torn writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) struct Disk {
     /// `cib.xml` and its signature before the first write of this daemon.
     backup: Option<(Arc<Doc>, Vec<Arc<Doc>>)>,
     backed_up: bool,
-    /// What is being written.
+    /// The write in progress.
     writing: Option<Save>,
     /// The version of the CIB that was reported as written.
     pub(crate) reported: Version,
@@ -30,7 +30,7 @@ pub(crate) struct Disk {
     secrets: BTreeMap<Place, (u64, Secret)>,
     /// Whether the disk is full.
     pub(crate) full: bool,
-    /// Whether it completes no write.
+    /// Whether writes hang.
     pub(crate) hangs: bool,
     pub(crate) ring_seq: u64,
     pub(crate) incarnation: Incarnation,
@@ -39,10 +39,10 @@ pub(crate) struct Disk {
 /// `cib.journal`.
 #[derive(Default)]
 struct Journal {
-    /// The CIB that it continues.
+    /// The CIB that the journal is based on.
     of: Option<Arc<Doc>>,
     changes: Vec<Change>,
-    /// An incomplete write, and a random number from which follows what has become of it.
+    /// A torn write, and a random number that determines how much of it survived.
     torn: Option<(Vec<Change>, u64)>,
 }
 
@@ -82,8 +82,7 @@ fn read(xml: &Doc, signed: &[Arc<Doc>], journal: &[u8]) -> Result<Recovered, Dis
 }
 
 impl Disk {
-    /// The CIB with which a daemon starts: the file with its journal, or the backup if it is
-    /// damaged.
+    /// Loads the CIB at daemon startup: the file with its journal, or the backup if the file is damaged.
     ///
     /// # Errors
     /// If both are damaged.
@@ -102,7 +101,7 @@ impl Disk {
         Ok(found.cib())
     }
 
-    /// Begins to write a CIB, or what has changed in it.
+    /// Begins a full or incremental write of the CIB.
     pub(crate) fn begin(&mut self, save: Save) {
         if !std::mem::replace(&mut self.backed_up, true) {
             self.backup = self.xml.clone().map(|xml| (xml, self.signed.clone()));
@@ -110,12 +109,12 @@ impl Disk {
         self.writing = Some(save);
     }
 
-    /// The disk has room and works.
+    /// Clears the disk's faults.
     pub(crate) fn recover(&mut self) {
         (self.full, self.hangs) = (false, false);
     }
 
-    /// Ends the write: it is durable, or lost if the disk is full.
+    /// Completes the write: it is durable, or lost if the disk is full.
     pub(crate) fn complete(&mut self) -> Result<(), String> {
         let Some(save) = self.writing.take() else { return Ok(()) };
         match save {
@@ -130,7 +129,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The daemon or the host was lost during a write. A random number tells how far it has come.
+    /// The daemon or the host was lost during a write. `random` determines how far the write got.
     pub(crate) fn interrupt(&mut self, random: u64) {
         let stored = match self.writing.take() {
             Some(Save::Whole(stored)) if !self.full => stored,
@@ -152,9 +151,9 @@ impl Disk {
         }
     }
 
-    /// The daemon exits in an orderly way: `cib.xml` has to be complete without the journal.
+    /// The daemon exits cleanly: `cib.xml` must be complete without the journal.
     pub(crate) fn finish(&mut self) -> Result<(), DiskError> {
-        // Nobody waits for long, and the write may have come to any point.
+        // The daemon does not wait for a hung disk, so the write may stop at any point.
         if self.hangs {
             self.interrupt(0);
             return Ok(());
@@ -177,7 +176,6 @@ impl Disk {
         self.signed = std::iter::once(stored).chain(&self.xml).cloned().collect();
     }
 
-    /// The value of a secret.
     pub(crate) fn secret(&self, place: &Place) -> Option<&str> {
         self.secrets.get(place).map(|(_, secret)| secret.expose())
     }

@@ -1,26 +1,26 @@
-//! A whole cluster in one process, under a seeded clock and network.
+//! Deterministic simulation of a whole cluster in one process, with a seeded clock and network.
 //!
-//! The machines are those of the daemon, including ring and policy engine. The world around them is
-//! simulated: lost and delayed datagrams, partitions, disks that lose data that was not synced,
-//! hosts that lose power, pause or lose their daemon, agents and BMCs that are slow or fail. A run
-//! follows completely from its [`Scenario`], so a failing one can be replayed from its seed.
+//! The simulator runs the daemon's real state machines, including the ring and the policy engine. Their
+//! environment is simulated: lost and delayed datagrams, partitions, disks that lose unsynced data, hosts
+//! that lose power, pause or lose their daemon, and agents and BMCs that are slow or fail. A run is fully
+//! determined by its [`Scenario`], so a failure can be replayed from its seed.
 //!
-//! [`check::Checker`] checks the invariants of ARCHITECTURE.md at every step, except the one about
-//! input from outside, which fuzzing covers, and one more:
+//! At every step, [`check::Checker`] checks the invariants of ARCHITECTURE.md, except the one about external
+//! input, which fuzzing covers, and one more:
 //!
-//! 1. a resource that is not a clone is active on at most one host, and so is the promoted role of
-//!    a clone; a host runs at most one instance of a clone;
+//! 1. a resource that is not a clone is active on at most one host, and so is the promoted role of a clone; a
+//!    host runs at most one instance of a clone;
 //! 2. resources of a lost node are started elsewhere only after its fence is confirmed;
-//! 3. transitional members have seen the same messages in the same order, and every quorate view
-//!    has a majority;
+//! 3. transitional members have seen the same messages in the same order, and every quorate view has a
+//!    majority;
 //! 4. acknowledged changes are present at the end, and versions never decrease;
-//! 5. once the faults are over and an operator has cleaned up, everything runs where it should, and
-//!    nothing is left to do;
+//! 5. once the faults are over and an operator has cleaned up, all resources run where they should and no
+//!    actions are pending;
 //! 6. the same CIB gives the same plan;
-//! 7. a node that was only out of reach is not fenced before it has had time to return.
+//! 7. a node that was only unreachable is not fenced before its grace period has expired.
 //!
-//! It also checks invariant 9: no agent begins while one that a mandatory order puts before it is running. Most seeds
-//! draw further orders, and the order of the resources in the CIB.
+//! It also checks invariant 9: no agent starts while an operation that a mandatory ordering puts before it is
+//! running. Most seeds add random orderings and shuffle the resources in the CIB.
 
 #![forbid(unsafe_code)]
 
@@ -40,7 +40,7 @@ pub use world::{
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
-/// Scripts by name. The first [`HUNTERS`] show defects that random runs rarely find.
+/// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
 pub const SCRIPTS: [(&str, Script); 5] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
@@ -49,5 +49,5 @@ pub const SCRIPTS: [(&str, Script); 5] = [
     ("two-nodes-apart", two_nodes_apart),
 ];
 
-/// So many scripts take part in the search for mutants.
+/// The number of scripts used to detect mutants.
 pub const HUNTERS: usize = 2;

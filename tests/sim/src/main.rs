@@ -1,8 +1,7 @@
 //! Runs seeds of the simulator: `tests-sim [--nodes N,…] [--seeds COUNT] [--from SEED] [--chaos
-//! SECONDS] [--script NAME] [--trace]`. Without `--from` the seeds are new; they are printed. A
-//! failing run is shortened and printed as text, which `--replay FILE` runs again while printing
-//! the events. Without `--nodes` each seed is run on 2, 3 and 5 nodes, and about one in three also on
-//! another number up to 9.
+//! SECONDS] [--script NAME] [--trace]`. Without `--from`, fresh seeds are used and printed. A failing run is
+//! shrunk and printed as text, which `--replay FILE` reruns while printing the events. Without `--nodes`,
+//! each seed runs on 2, 3 and 5 nodes, and about one in three also on another size up to 9.
 //!
 //! `--list FILE` runs the seeds in a file, which has such arguments on each line. `--record FILE` appends
 //! a line for each run that fails.
@@ -29,7 +28,7 @@ const MUTANT_RUNS: u64 = 300;
 /// Immediate consequences of a step are handled recursively, which may exceed the default stack.
 const STACK: usize = 64 << 20;
 
-/// The number of failing runs that are shortened.
+/// The number of failing runs that are shrunk.
 const SHORTENED: u64 = 3;
 
 /// Cluster sizes for all seeds, and additional ones for every fourth seed.
@@ -220,7 +219,7 @@ fn scenarios(options: &Options) -> Vec<Job> {
         false => options.nodes.clone(),
         true => {
             let also = SIZES[1][(seed / 4 % SIZES[1].len() as u64) as usize];
-            // With these seeds four nodes have a witness, and halves that can go on.
+            // With these seeds, four nodes have a witness, so one half of an even split can stay quorate.
             let also =
                 if seed % 16 == 2 { Some(4) } else { seed.is_multiple_of(4).then_some(also) };
             SIZES[0].iter().copied().chain(also).collect()
@@ -282,7 +281,7 @@ fn with_room<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     })
 }
 
-/// A shorter run that still fails.
+/// Shrinks a failing run.
 fn shortened(scenario: &Scenario) -> Case {
     let scenario = Scenario { trace: false, ..scenario.clone() };
     Case::of(&scenario).shrink(|case| contained(|| case.run()).violation.is_some())
@@ -357,7 +356,7 @@ struct Found {
     violation: String,
 }
 
-/// The first run that detects a mutant. Runs that fail without it as well do not count.
+/// The first run that detects a mutant. Runs that also fail without the mutant do not count.
 fn hunt(mutant: Mutant, jobs: &[Job]) -> Option<Found> {
     let first: Mutex<Option<Found>> = Mutex::new(None);
     on_all_processors(jobs, |ix, job| {

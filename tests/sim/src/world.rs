@@ -1,4 +1,4 @@
-//! The world: time, network, power, faults, and the loop that drives the machines.
+//! The simulated world: time, network, power, faults, and the event loop that drives the state machines.
 
 mod agents;
 mod alerts;
@@ -64,7 +64,7 @@ pub use script::{
 pub use story::{Told, play};
 use surroundings::Surroundings;
 
-/// The scenario of a run, which determines it completely.
+/// The parameters that fully determine a run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// Number of nodes.
@@ -94,11 +94,10 @@ pub struct Report {
     pub counts: [u64; 5],
 }
 
-/// The maximum number of events in a second of simulated time: more occur only if machines keep
-/// each other busy.
+/// The maximum number of events per second of simulated time. More indicate a livelock.
 const EVENTS_MAX: u64 = 100_000;
 
-/// Larger datagrams contain messages.
+/// Datagrams larger than this carry messages.
 const DATA: usize = 400;
 
 /// The current faults.
@@ -106,24 +105,24 @@ const DATA: usize = 400;
 struct Faults {
     /// The parts of a partition; the remaining nodes form another one.
     parts: Vec<BTreeSet<NodeId>>,
-    /// Who does not receive datagrams from whom, on one link or on all.
+    /// One-way losses between pairs of nodes, on one link or on all.
     unheard: BTreeSet<(NodeId, NodeId, Option<u8>)>,
     /// Failed links.
     dead_links: BTreeSet<u8>,
     /// A host that can send but not receive.
     deaf: Option<NodeId>,
-    /// How often an attacker replays datagrams, also to other nodes.
+    /// The rate at which an attacker replays datagrams, also to other nodes.
     attack_per_mille: u64,
     loss_per_mille: u64,
-    /// How often datagrams are duplicated.
+    /// The rate of duplicated datagrams.
     repeated_per_mille: u64,
     jitter_ms: u64,
-    /// A node is leaving in good order.
+    /// A node is leaving cleanly.
     farewell: bool,
     /// Hosts that cannot reach the witness.
     witness_cut: BTreeSet<NodeId>,
     dead_bmcs: BTreeSet<NodeId>,
-    /// Hosts that write a crash dump, or in whose name somebody says so.
+    /// Hosts with a crash dump notification, real or forged.
     dumps: BTreeSet<NodeId>,
     /// Hosts whose fence device reports success without cutting the power.
     lying_bmcs: BTreeSet<NodeId>,
@@ -131,15 +130,14 @@ struct Faults {
     moody_bmcs: BTreeSet<NodeId>,
     agents_fail_per_mille: u64,
     agents_slow_per_mille: u64,
-    /// How often agents hang, even for some time after they were killed, or report the opposite of
-    /// what they have done.
+    /// The rate at which agents hang, even for a while after being killed, or report a false result.
     agents_hang_per_mille: u64,
     slow_plans_per_mille: u64,
-    /// How often an attacker says that nobody listens.
+    /// The rate of forged port-unreachable replies.
     denied_per_mille: u64,
-    /// The maximum additional time of a write.
+    /// The maximum additional latency of a write.
     slow_disk_ms: u64,
-    /// The additional time of a fence device before and after switching.
+    /// The additional latency of a fence device before and after switching.
     slow_bmc_ms: u64,
     /// Whether hosts boot immediately.
     fast_boots: bool,
@@ -147,8 +145,8 @@ struct Faults {
     migrates_apart: bool,
     /// Whether to isolate the DC and the source of the next migration from the others.
     cuts_off_migrations: bool,
-    /// The DC and the source that are isolated once the DC has sent a datagram with messages, so
-    /// that the source knows of the migration.
+    /// The DC and the source to isolate once the DC has sent a datagram with messages, so that the source
+    /// knows of the migration.
     cut_off: Option<(NodeId, NodeId)>,
     over: bool,
 }
@@ -166,10 +164,10 @@ struct World {
     names: BTreeMap<NodeId, String>,
     rules: Rules,
     network: Network,
-    /// Whether the daemons leave the membership to Corosync.
+    /// Whether the daemons use Corosync for membership.
     on_corosync: bool,
     view_numbers: corosync::ViewNumbers,
-    /// The time from switching a host on until it boots.
+    /// The delay between power-on and boot.
     boot_takes: Duration,
     faults: Faults,
     checker: Checker,
@@ -180,18 +178,18 @@ struct World {
     /// When a host last installed a view.
     regrouped: Instant,
     loaded: bool,
-    /// When to check next whether anything is left to do, and the last result.
+    /// The time of the next idle check, and the last result.
     look_at: Instant,
     left: Option<String>,
-    /// No operator changes anything, and agents take their normal time.
+    /// Disables operator changes and agent slowdowns.
     calm: bool,
-    /// Hosts whose fence device has not always answered.
+    /// Hosts whose fence device has failed to respond at some point.
     once_dead_bmcs: BTreeSet<NodeId>,
     /// Whether the current event follows from a message delivered now.
     delivering: bool,
-    /// Predefined durations of agents, by resource and action.
+    /// Fixed durations of agents, by resource and action.
     durations: BTreeMap<(String, String), Duration>,
-    /// Predefined results of agents, which then do nothing, by resource and action.
+    /// Fixed results of agents, by resource and action. These agents have no effect.
     answers: BTreeMap<(String, String), i32>,
     secrets: secrets::Secrets,
     witness: witness::Witness,
@@ -217,8 +215,8 @@ pub(crate) struct Network {
     pub(crate) encrypted: bool,
     /// Whether `corosync.conf` has only the addresses of the nodes.
     pub(crate) unnamed: bool,
-    /// For how long the ring keeps a silent member while programs on several hosts are in a group. They nearly
-    /// always are, so this is zero in most runs, as if `corosync.conf` had `heartbeat_confirm`.
+    /// How long the ring keeps an unresponsive member while programs on several hosts are in a group. They
+    /// nearly always are, so this is zero in most runs, as if `corosync.conf` had `heartbeat_confirm`.
     pub(crate) tolerated: Duration,
 }
 
@@ -263,7 +261,7 @@ impl World {
             self.schedule(Instant(0) + *at, What::Fault(fault.clone()));
         }
         let heal_at = Instant(0) + ms(draw::CALM_MS + self.scenario.chaos_ms);
-        // The container of a bundle is watched once a minute.
+        // The container of a bundle is monitored once a minute.
         let waits = self.workload.has_watchdogs()
             || self.workload.has_disks()
             || self.workload.has_bundle();
@@ -298,7 +296,7 @@ impl World {
         let mut rules = votes::rules(&names, scenario.seed);
         if on_corosync {
             network.tolerated = host::PATIENCE;
-            // So that half of the daemons can have quorum without being a majority.
+            // Lets half of the daemons have quorum without being a majority.
             rules.tie_breaker.take_if(|_| !scenario.seed.is_multiple_of(2));
         }
         World {
@@ -488,12 +486,12 @@ impl World {
         self.hosts[&id].daemon.as_ref().is_some_and(|d| d.incarnation == incarnation)
     }
 
-    /// When a paused host continues, or its daemon that hangs.
+    /// The time at which a paused host or its hung daemon resumes.
     fn paused(&self, id: NodeId) -> Option<Instant> {
         Some(self.hosts[&id].resumes()).filter(|at| *at > self.now)
     }
 
-    /// How long a missing node may take to return before it is fenced.
+    /// The grace period before a missing node is fenced.
     fn patience(&self) -> Duration {
         if self.on_corosync { corosync::RESTART_TIME } else { host::PATIENCE }
     }
@@ -546,7 +544,7 @@ impl World {
             self.start_ring(id);
         }
         let incarnation = incarnation.0;
-        // Small and busy hosts get few operations at a time.
+        // Small and busy hosts get a low concurrency limit.
         if !self.calm {
             let cores = 1 + u32::try_from(incarnation % 3).unwrap_or(0);
             let percent = if incarnation.is_multiple_of(2) { 200 } else { 10 };
@@ -576,7 +574,7 @@ impl World {
         self.drain(id);
     }
 
-    /// A client's change, or an operator's cleanup once the faults are over.
+    /// Submits a client's change, or an operator's cleanup once the faults are over.
     fn write(&mut self) {
         self.programs_act();
         self.ask_for_logs();
@@ -636,7 +634,7 @@ impl World {
         resources::role_of(self.workload, self.cleanups / 2, "Started").1
     }
 
-    /// Whether all nodes are in one view and everything runs where it should.
+    /// Whether all nodes are in one view and all resources run where they should.
     fn is_well(&self) -> bool {
         let all = self.names.len();
         let together = self
@@ -672,7 +670,7 @@ impl World {
         Some(in_words(&plan)).filter(|words| !words.is_empty())
     }
 
-    /// Whether everything runs and nothing is left to do. This is only checked at intervals.
+    /// Whether all resources run and no actions are pending. Only checked at intervals.
     fn rests(&mut self) -> bool {
         if self.now < self.look_at || !self.is_well() {
             return false;
@@ -711,13 +709,13 @@ impl World {
     }
 }
 
-/// The daemons that have a copy of the CIB: nodes that only vote have none.
+/// The daemons that have a CIB replica; vote-only nodes have none.
 fn replicas(hosts: &BTreeMap<NodeId, Host>) -> impl Iterator<Item = (&Host, &Node)> {
     let nodes = hosts.values().filter_map(|host| Some((host, &host.daemon.as_ref()?.node)));
     nodes.filter(|(_, node)| !node.only_votes())
 }
 
-/// What a plan does, and where.
+/// Describes a plan's actions and their nodes.
 fn in_words(plan: &Transition) -> String {
     let actions = plan.synapses.iter().map(|synapse| &synapse.action);
     let real = actions.filter(|action| action.kind != crm_graph::ActionKind::Pseudo);

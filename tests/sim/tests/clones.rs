@@ -1,9 +1,9 @@
-//! Clones with instances on remote and guest nodes, bundles, and instances that nobody knows of yet.
+//! Clones with instances on remote and guest nodes, bundles, and instances that have not been probed yet.
 
 use tests_sim::play;
 
-/// What goes wrong in a story, which includes every violation of an invariant. It needs a large stack,
-/// because immediate consequences of a step are handled recursively.
+/// The failed expectations and violated invariants of a scenario. Needs a large stack, because immediate
+/// consequences of a step are handled recursively.
 fn wrong(story: &'static str) -> Vec<String> {
     let run = std::thread::Builder::new().stack_size(256 << 20);
     let run = run.spawn(move || play(story)).expect("a thread can be started");

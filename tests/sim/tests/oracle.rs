@@ -1,9 +1,9 @@
-//! Agents see what they see under Pacemaker: the scenarios of `tests/oracle`, whose README says how to
-//! run and change them.
+//! Agents get the same calls as under Pacemaker: the scenarios of `tests/oracle`, whose README explains how
+//! to run and change them.
 
 use tests_oracle::File;
 
-/// How many milliseconds agents take on each node. The transcripts must not depend on that.
+/// Agent durations on each node, in milliseconds. The transcripts must not depend on them.
 const SPEEDS: [[u64; 3]; 2] = [[20, 60, 150], [150, 40, 10]];
 
 fn check(speeds: [u64; 3], accepts: bool) {

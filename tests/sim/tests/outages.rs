@@ -1,4 +1,4 @@
-//! A node that boots before its fence is carried out, and a DC that is isolated during a migration.
+//! A node that boots before its fence is executed, and a DC that is isolated during a migration.
 
 use tests_sim::{Report, Scenario, cut_off_migration, short_outages};
 

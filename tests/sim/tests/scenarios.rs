@@ -1,14 +1,13 @@
-//! Scenarios as text: each file in `tests/scenarios` is named after what must hold, and contains a
-//! story in the language of `play` and, after `----`, the expected events. `UPDATE_EXPECT=1`
-//! rewrites the events, but not the story's `expect` lines: review the difference before you commit
-//! it. `ONLY=TEXT` runs those whose names contain the text, and `TRACE=1` also prints what each node
-//! does (with `--nocapture`).
+//! Text scenarios: each file in `tests/scenarios` is named after the property that it tests, and contains a
+//! script in the language of `play` and, after `----`, the expected events. `UPDATE_EXPECT=1` rewrites the
+//! events, but not the script's `expect` lines: review the diff before you commit it. `ONLY=TEXT` runs the
+//! files whose names contain the text, and `TRACE=1` also prints each node's activity (with `--nocapture`).
 
 use std::path::{Path, PathBuf};
 
 use tests_sim::{Told, play};
 
-/// The minimum number of stories, to notice lost ones.
+/// The minimum number of scenarios, to detect lost files.
 const STORIES_MIN: usize = 60;
 
 /// Immediate consequences of a step are handled recursively, which may exceed a test's stack.

@@ -1,13 +1,12 @@
-//! Nodes whose votes are not expected any longer, with `allow_downscale`; tie breakers; nodes that only vote;
-//! votes of a witness that linger.
+//! Tests of `allow_downscale`, tie breakers, vote-only nodes and lingering witness votes.
 
 use tests_sim::play;
 
-/// Five nodes, of which at least two votes are expected.
+/// Five nodes with a minimum of two expected votes.
 const DOWNSCALE: &str = "nodes 5\nallow-downscale 2\noption stonith-action=off\n";
 
-/// What goes wrong in a story of this cluster. It needs a large stack, because immediate consequences of a
-/// step are handled recursively.
+/// The failures of a scenario on this cluster. Needs a large stack, because immediate consequences of a step
+/// are handled recursively.
 fn wrong(cluster: &str, steps: &str) -> Vec<String> {
     let story = format!("{cluster}{steps}");
     let run = std::thread::Builder::new().stack_size(256 << 20);
@@ -74,7 +73,7 @@ fn of_two_nodes_one_goes_on_with_the_vote_of_a_third_that_only_votes() {
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// As after the loss of any other node that may return.
+/// The same grace period applies as for any other lost node.
 #[test]
 fn nothing_is_stopped_if_the_decisive_vote_is_missing_for_a_moment() {
     let wrong = wrong(
@@ -108,7 +107,7 @@ fn nobody_fences_a_node_that_only_votes_or_waits_for_it() {
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// The other one may have gone on without it, and have another configuration.
+/// The absent node may have continued without this one, and have a different configuration.
 #[test]
 fn a_node_that_starts_with_nobody_but_one_that_only_votes_waits_for_the_others() {
     let wrong = wrong(
@@ -123,7 +122,7 @@ fn a_node_that_starts_with_nobody_but_one_that_only_votes_waits_for_the_others()
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// node2 restarts while node4 cannot be fenced. In the end it is the only one that has been running.
+/// node2 restarts while node4 cannot be fenced. In the end it is the only node that has kept running.
 #[test]
 fn a_node_that_has_restarted_can_use_the_vote_once_the_other_half_is_fenced() {
     let wrong = wrong(
@@ -145,7 +144,7 @@ fn a_node_that_has_restarted_can_use_the_vote_once_the_other_half_is_fenced() {
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// Both nodes get the vote of the witness, and neither can fence the other one.
+/// Both nodes get the witness's vote, and neither can fence the other.
 const BOTH_HAVE_THE_VOTE: &str = "nodes 2
     witness
     lingering-votes
@@ -179,7 +178,7 @@ fn of_two_nodes_with_the_vote_only_the_one_that_has_fenced_the_other_acknowledge
     assert!(wrong.is_empty(), "{wrong:?}");
 }
 
-/// Both feed their watchdogs, so everything stays where it is. Only `web` stops: node2 plans to recover `db`,
+/// Both nodes feed their watchdogs, so no resource moves. Only `web` stops: node2 plans to recover `db`,
 /// which `web` depends on. That stop needs no fence, but the starts after it do.
 #[test]
 fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {

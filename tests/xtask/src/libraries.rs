@@ -283,7 +283,6 @@ impl Library {
 mod tests {
     use super::*;
 
-    /// The crate has no functions beyond those of Corosync's libraries.
     #[test]
     fn every_function_of_the_crate_is_in_a_library() {
         let source = root().join("membership/libraries/src");

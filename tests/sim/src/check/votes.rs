@@ -1,4 +1,4 @@
-//! Who may be quorate, computed independently of the quorum crate.
+//! Reference model of which partitions may be quorate, independent of the quorum crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,30 +7,30 @@ use membership_quorum::{Rules, TieBreaker};
 
 use super::Checker;
 
-/// Which nodes have left in good order.
+/// Tracks the nodes that have left cleanly.
 #[derive(Default)]
 pub(super) struct Farewells {
-    /// What each host knows.
+    /// Each host's knowledge of departures.
     known: BTreeMap<NodeId, Known>,
-    /// Hosts whose daemon has said farewell and may still be there.
+    /// Hosts whose daemon has announced its departure and may still be a member.
     leaving: BTreeSet<NodeId>,
 }
 
 struct Known {
     /// The last quorate view that the host knows of.
     view: u64,
-    /// Who has left and was not back by then, or has left since.
+    /// Nodes that had left and not returned by that view, or have left since.
     left: BTreeSet<NodeId>,
 }
 
 impl Farewells {
-    /// A host has a new daemon, which knows nothing.
+    /// Resets a host's knowledge when its daemon restarts.
     pub(super) fn forget(&mut self, host: NodeId) {
         self.known.remove(&host);
         self.leaving.remove(&host);
     }
 
-    /// What holds in a view: what those members know that know of the last quorate one.
+    /// Merges the knowledge of those members of a view that know the latest quorate view.
     fn known_in(&self, view: &View) -> Known {
         let known = view.members.iter().filter_map(|member| self.known.get(member));
         let known: Vec<&Known> = known.filter(|known| known.view <= view.id).collect();
@@ -40,7 +40,7 @@ impl Farewells {
     }
 }
 
-/// The votes of the nodes that count.
+/// Sums the votes of the nodes that satisfy `counts`.
 fn votes_of(rules: &Rules, counts: impl Fn(&NodeId) -> bool) -> u32 {
     rules.votes.iter().filter(|&(node, _)| counts(node)).map(|(_, votes)| votes).sum()
 }
@@ -71,12 +71,13 @@ impl Checker {
                 format!("invariant 3: {members:?} are quorate without a majority of all votes")
             });
         }
-        // The last men may be few; that there are no others is checked separately.
+        // With `last_man_standing` a minority may be quorate; its uniqueness is checked separately.
         if rules.last_man_standing.is_some() {
             return;
         }
         let left = self.farewells.known_in(view).left;
-        // Members that have said farewell, or are just back, count on both sides or on none.
+        // Members that are leaving or have just returned count in both the present and the expected votes, or
+        // in neither.
         let rest: Vec<NodeId> = members.iter().filter(|m| !left.contains(*m)).copied().collect();
         let gone: BTreeSet<NodeId> =
             left.iter().filter(|node| !members.contains(node)).copied().collect();
@@ -86,12 +87,12 @@ impl Checker {
         });
     }
 
-    /// A host's daemon says farewell.
+    /// A host's daemon announces its departure.
     pub fn leaves(&mut self, host: NodeId) {
         self.farewells.leaving.insert(host);
     }
 
-    /// A host is told that a node leaves in good order.
+    /// A host is notified that a node is leaving cleanly.
     pub fn farewell(&mut self, host: NodeId, node: NodeId) {
         if let Some(known) = self.farewells.known.get_mut(&host) {
             known.left.insert(node);
@@ -114,11 +115,11 @@ impl Checker {
 mod tests {
     use super::*;
 
-    /// Hosts that become quorate one view after the other.
+    /// Drives the checker through a sequence of quorate views.
     struct Run(Checker, u64);
 
     impl Run {
-        /// Five nodes, of which at least two votes are expected, have met.
+        /// Forms a cluster of five nodes with a minimum of two expected votes.
         fn begin() -> Run {
             let rules = Rules {
                 enabled: true,

@@ -22,21 +22,21 @@ pub(crate) struct Run {
     pub(crate) action: String,
     /// The transition key.
     tag: String,
-    /// Its parameter.
+    /// The resource's parameter value.
     at: String,
     recurring: bool,
-    /// The target of a migration, and how often that host had lost its power when it began.
+    /// The target of a migration, and that host's outage count when the migration began.
     target: Option<(NodeId, u32)>,
-    /// The members when it began, which decide whether it was allowed.
+    /// The members when the run began, which determine whether it was allowed.
     members: Vec<NodeId>,
-    /// Whether one of its secrets is missing on the host.
+    /// Whether one of the resource's secrets is missing on the host.
     refused: bool,
-    /// Whether it hangs, even for some time after it was killed.
+    /// Whether the agent hangs, even for a while after being killed.
     hangs: bool,
-    /// Whether it was killed: the executor does not wait for its end for ever.
+    /// Whether the agent was killed. The executor only waits a limited time for its exit.
     killed: bool,
-    /// Whether it reports a start that it has not done, or the failure of an action that it has
-    /// done.
+    /// Whether the agent reports a start that it did not perform, or failure for an action that it did
+    /// perform.
     lies: bool,
 }
 
@@ -67,8 +67,7 @@ impl World {
         if self.run_recorder((id, incarnation), run, operation) {
             return;
         }
-        // As in the daemon: a failed stop would have the node fenced, so it runs without the
-        // secret.
+        // As in the daemon: a failed stop would get the node fenced, so it runs without the secret.
         let (resource, params) = (&operation.resource, operation.params.clone());
         let filled = fill_in_secrets(&self.hosts[&id].disk, resource, params);
         let refused = filled.is_err() && operation.action != "stop";
@@ -79,7 +78,7 @@ impl World {
             operation.params.iter().find(|p| p.0 == name).map(|(_, value)| value.clone())
         };
         let mut members = self.host(id).daemon.as_ref().map(|d| d.view.members.clone());
-        // Somebody speaks for the remote host.
+        // The remote host counts as a member while it has a connection host.
         members.iter_mut().for_each(|all| all.extend(self.far_router().map(|_| FAR_ID)));
         let new = Run {
             resource: resources::base(&operation.resource).to_owned(),
@@ -94,8 +93,8 @@ impl World {
             killed: false,
             lies: false,
         };
-        // A daemon that ends stops everything, whatever is under way elsewhere; these stops have no
-        // tag. What becomes of the resource is up to the invariants.
+        // An exiting daemon stops all resources regardless of operations in flight elsewhere; these stops
+        // have no tag. The invariants check the outcome.
         if !operation.tag.is_empty() {
             self.check_lanes(id, &new);
         }
@@ -112,7 +111,8 @@ impl World {
             self.host(id).moved_away.remove(&new.resource);
         }
         if operation.interval_ms > 0 {
-            // A later one may search for a resource that has moved without its knowledge.
+            // Only the old monitor must be cancelled: a later one may check for the resource without knowing
+            // of the move.
             let before = self.hosts[&id].moved_away.get(&new.resource);
             let goes_on = before.is_some_and(|tag| tag.as_ref() == Some(&operation.tag));
             self.checker.require(!goes_on, || {
@@ -141,8 +141,7 @@ impl World {
         self.schedule(self.now + takes, What::AgentDone { host: id, incarnation, run, fails });
     }
 
-    /// Ends some running agents during a change of the membership, when their results are most
-    /// easily lost.
+    /// Completes some running agents during a membership change, when their results are most easily lost.
     pub(super) fn end_some(&mut self, id: NodeId, incarnation: u64) {
         for run in self.host(id).running.keys().copied().collect::<Vec<_>>() {
             if self.rng.chance(300) {
@@ -153,8 +152,8 @@ impl World {
         }
     }
 
-    /// Checks that the history has an operation as pending before it begins, so that the next plan
-    /// takes it into account. An operator may have deleted the resource's history in the meantime.
+    /// Checks that an operation is recorded as pending before it begins, so that the next plan takes it into
+    /// account. An operator may have deleted the resource's history in the meantime.
     fn check_record(&mut self, id: NodeId, operation: &crm_executor::Operation) {
         let Some(daemon) = &self.hosts[&id].daemon else { return };
         let status = daemon.node.cib().root().child("status");
@@ -171,15 +170,15 @@ impl World {
         });
     }
 
-    /// Checks that operations on a resource, and on those that it is ordered after, do not overlap
-    /// within a partition.
+    /// Checks that operations on a resource and on its ordering predecessors do not overlap within a
+    /// partition.
     fn check_lanes(&mut self, id: NodeId, new: &Run) {
         // An operation from the executor's queue was requested earlier, possibly in another
         // partition.
         if !new.changes() || !self.delivering {
             return;
         }
-        // On Corosync the others learn late that a daemon has left and is stopping its resources.
+        // On Corosync, the other nodes learn late that a daemon has left and is stopping its resources.
         let counts = |daemon: &&super::host::Daemon| !(self.on_corosync && daemon.left);
         let view = |id: NodeId| self.hosts[&id].daemon.as_ref().filter(counts).map(|d| &d.view);
         let here = view(id);
@@ -203,9 +202,9 @@ impl World {
         }
     }
 
-    /// Whether a run must wait for another one on a node: for those of the same resource and of
-    /// those that it is ordered after. Exceptions: a resource that is active twice is stopped on
-    /// both nodes at the same time, and instances of a clone are independent except for promotions.
+    /// Whether `new` must wait for `other`: it must for the same resource and for its ordering predecessors.
+    /// Exceptions: a resource that is active twice is stopped on both nodes concurrently, and clone instances
+    /// are independent except for promotions.
     fn waits_for(&self, id: NodeId, new: &Run, other: &Run, host: NodeId) -> bool {
         let both_stop = new.action == "stop" && other.action == "stop";
         if new.resource != other.resource {
@@ -229,15 +228,14 @@ impl World {
         Call { resource: &run.resource, action: &run.action, is_active }
     }
 
-    /// An agent that is killed after its timeout takes some time to end, and may complete its
-    /// action.
+    /// An agent that is killed after its timeout takes some time to exit, and may complete its action.
     pub(super) fn kill_agent(&mut self, id: NodeId, incarnation: u64, run: RunId) {
         let known = self.host(id).running.get_mut(&run);
         let hangs = known.is_some_and(|run| {
             run.killed = true;
             run.hangs
         });
-        // Some cannot be ended for longer than the executor waits for a killed process.
+        // Some agents stay unkillable for longer than the executor waits for a killed process.
         let within = self.rng.between(ms(0), ms(if hangs { 10_000 } else { 1500 }));
         self.schedule(self.now + within, What::AgentKilled { host: id, incarnation, run });
     }
@@ -247,7 +245,7 @@ impl World {
             return;
         }
         self.end_recorder(id, run);
-        // It may have ended in the meantime.
+        // The agent may have exited in the meantime.
         let Some(ended) = self.host(id).running.remove(&run) else { return };
         if self.rng.chance(500) {
             self.act(id, &ended);
@@ -258,7 +256,7 @@ impl World {
         self.input(id, Input::AgentFinished { run, outcome });
     }
 
-    /// Applies the agent's effect on the host, at its end.
+    /// Applies the agent's effect on the host when it exits.
     pub(super) fn agent_done(&mut self, id: NodeId, incarnation: u64, run: RunId, fails: bool) {
         if !self.alive(id, incarnation) {
             return;
@@ -271,7 +269,7 @@ impl World {
         let is_promoted = resource == "pg" && is_active && self.checker.is_active(PROMOTED, id);
         let is_liar = ended.lies && self.rng.chance(500);
         let answer = self.answers.get(&(resource.clone(), action.clone())).copied();
-        // The other instances of a clone answer as usual.
+        // The other instances of a clone return their normal result.
         let answer = answer.filter(|answer| *answer != code::DEGRADED_PROMOTED || is_promoted);
         let code = match action.as_str() {
             _ if ended.refused => code::NOT_CONFIGURED,
@@ -297,7 +295,7 @@ impl World {
                 self.is_gone(id, resource);
                 code::NOT_RUNNING
             }
-            // It has other parameters than the running resource.
+            // The monitor's parameters differ from the running resource's.
             "monitor" if !is_active => code::NOT_RUNNING,
             _ => code::OK,
         };
@@ -341,8 +339,8 @@ impl World {
         format!("{} {} takes too long on {}", run.resource, run.action, self.names[&id])
     }
 
-    /// Whether a resource is active on a host with this parameter. An agent with another parameter
-    /// does not find or stop it, as with an address.
+    /// Whether a resource is active on a host with this parameter. As with an IP address, an agent with
+    /// another parameter neither finds nor stops it.
     fn is_active_with(&self, id: NodeId, resource: &str, at: &str) -> bool {
         let same = self.hosts[&id].at.get(resource).is_some_and(|known| known == at);
         self.checker.is_active(resource, id) && (same || !has_parameter(resource))
@@ -381,8 +379,8 @@ impl World {
         }
     }
 
-    /// The agent of `pg` sets its node's promotion score. On the remote host, it asks the member that is
-    /// connected.
+    /// The agent of `pg` sets its node's promotion score. On the remote host, the request goes through the
+    /// connection host.
     pub(super) fn say_score(&mut self, id: NodeId) {
         let (member, node) = match id == FAR_ID {
             true => (self.far_router().filter(|router| self.paused(*router).is_none()), FAR),
@@ -409,7 +407,7 @@ impl World {
                 self.is_gone(id, resource);
             }
             "migrate_to" => {
-                // A migrated resource is lost if the target has lost its power since.
+                // A migrated resource is lost if the target has lost power since the migration began.
                 let up = |to: NodeId, outages| {
                     self.hosts[&to].power
                         && self.hosts[&to].outages == outages

@@ -8,14 +8,14 @@ use super::{What, World};
 /// The last alert of a recipient on a host.
 #[derive(Clone, Copy)]
 pub(crate) struct LastAlert {
-    /// The number of its event on that host.
+    /// The sequence number of the alert's event on that host.
     event: u64,
-    /// Whether its agent is still running.
+    /// Whether the alert agent is still running.
     running: bool,
 }
 
 impl World {
-    /// Calls an alert agent. Each recipient gets one event after the other.
+    /// Calls an alert agent. Each recipient receives its events sequentially.
     pub(super) fn call_alert_agent(
         &mut self,
         id: NodeId,

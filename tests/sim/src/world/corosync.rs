@@ -1,5 +1,5 @@
-//! Daemons on top of Corosync. Our ring stands for that, with its process groups and its vote counter: here it
-//! is a program of its own, which goes on voting when the daemon of its host ends or hangs.
+//! Daemons on top of Corosync. Systole's ring, with its process groups and vote counter, stands in for
+//! Corosync. Here it is a separate program, which keeps voting when its host's daemon exits or hangs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,11 +12,11 @@ use membership_synchrony::{Effect, Group, Input, Process, Ring};
 use super::resources::PLAYED;
 use super::{Scenario, World, votes};
 
-/// How long a daemon may take to be restarted before its host is fenced.
+/// The time allowed for a daemon restart before its host is fenced.
 pub(super) const RESTART_TIME: Duration = Duration::from_secs(2);
 
-/// Whether the daemons of a random run are on Corosync: about one in ten are. Not with a witness, voters or
-/// expected votes that shrink: there our vote counter does not behave like that of Corosync.
+/// Whether a random run uses Corosync; about one in ten do. Never with a witness, vote-only nodes or
+/// shrinking expected votes, where Systole's vote counter behaves differently from Corosync's.
 pub(super) fn is_used(scenario: &Scenario) -> bool {
     let rules = votes::rules(&scenario.names(), scenario.seed);
     let is_plain = rules.device.is_none()
@@ -30,12 +30,12 @@ pub(super) fn is_used(scenario: &Scenario) -> bool {
 pub(crate) struct Member {
     pub(super) group: Group,
     client: ClientId,
-    /// What the daemon has yet to read.
+    /// Inputs that the daemon has not read yet.
     reports: VecDeque<Input>,
     seen: Seen,
 }
 
-/// The group and the ring, as far as a daemon has read.
+/// The group and ring state that a daemon has read so far.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Seen {
     processes: BTreeSet<Process>,
@@ -43,8 +43,8 @@ struct Seen {
     hosts: Vec<NodeId>,
 }
 
-/// Unique view numbers for the checks. The daemons' own numbers start over when they all restart, and may be
-/// the same in different partitions.
+/// Unique view numbers for the checks. The daemons' own numbers reset when they all restart, and may be equal
+/// in different partitions.
 #[derive(Default)]
 pub(super) struct ViewNumbers(BTreeMap<(u64, Seen), u64>);
 
@@ -66,7 +66,7 @@ fn process(process: &cpg::Process) -> Process {
 }
 
 impl World {
-    /// Starts Corosync on a host unless it runs.
+    /// Starts Corosync on a host unless it is already running.
     pub(super) fn start_corosync(&mut self, id: NodeId) {
         if self.hosts[&id].ring.is_none() {
             let now = self.now;
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// A daemon that has started joins the group of the daemons.
+    /// A newly started daemon joins the daemons' process group.
     pub(super) fn join_group(&mut self, id: NodeId) {
         let (now, rules) = (self.now, Rules { me: id, ..self.rules.clone() });
         let host = self.host(id);
@@ -104,7 +104,7 @@ impl World {
         self.tell_programs(id);
     }
 
-    /// A daemon hangs for a while, and Corosync goes on.
+    /// A daemon hangs for a while, but Corosync keeps running.
     pub(super) fn hang(&mut self, id: NodeId, time: Duration) {
         let until = self.now + time;
         if self.member(id).is_some() {
@@ -119,7 +119,7 @@ impl World {
         self.disconnect(id, member);
     }
 
-    /// Corosync notices that a connection has ended.
+    /// Corosync detects a closed connection.
     pub(super) fn disconnect(&mut self, id: NodeId, member: Option<Member>) {
         let now = self.now;
         if let Some((ring, member)) = self.host(id).ring.as_mut().zip(member) {
@@ -139,14 +139,14 @@ impl World {
         }
     }
 
-    /// Tells a daemon the verdict on the last ring.
+    /// Sends a daemon the quorum state of the last ring.
     pub(super) fn report_quorum(&mut self, id: NodeId) {
         let Some(ring) = &self.hosts[&id].ring else { return };
         let (last, quorate) = (ring.programs.at.ring, ring.views.view().quorate);
         self.tell_member(id, Input::Quorum { ring: ring_of(last.rep, last.seq), quorate });
     }
 
-    /// Tells a daemon what happens in its group, as `libcpg` does.
+    /// Forwards a group event to a daemon, as `libcpg` does.
     pub(super) fn report_group(&mut self, id: NodeId, effect: &cpg::Effect) {
         let Some(client) = self.member(id).map(|member| member.client) else { return };
         let input = match effect {
@@ -165,8 +165,8 @@ impl World {
         self.tell_member(id, input);
     }
 
-    /// Has a daemon carry out the next effect of its group, or read the next report. Returns whether there
-    /// was anything to do.
+    /// Executes the next effect of a daemon's group, or reads its next report. Returns whether there was any
+    /// work.
     pub(super) fn member_step(&mut self, id: NodeId) -> bool {
         let now = self.now;
         let Some(member) = self.member(id) else { return false };
@@ -195,7 +195,7 @@ impl World {
                 self.tell_programs(id);
             }
             Effect::View(view) => {
-                // A transitional view has the verdict on the ring before.
+                // A transitional view carries the quorum state of the previous ring.
                 if view.id == member.group.view().id {
                     self.checker
                         .votes(&View { members: member.seen.hosts.clone(), ..view.clone() });
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// A daemon cannot go on as a member. One that hangs learns of it later.
+    /// Ends a daemon's membership with an error. A hung daemon learns of it later.
     fn fail(&mut self, id: NodeId, reason: String) {
         if let Some(daemon) = &mut self.host(id).daemon {
             daemon.own.push_back(crm_node::Input::Fail { reason });

@@ -1,6 +1,6 @@
-//! Fencing by messages on shared disks. In some runs the fence device writes to three disks instead of
-//! cutting the power; a host whose BMC would not answer reaches only one of them then. The last disk is
-//! away from each host for a third of the time. A receipt is written to one disk only.
+//! SBD fencing. In some runs the fence device writes to three shared disks instead of cutting the power; a
+//! host whose BMC would be down then reaches only one of them. The last disk is unavailable to each host for
+//! a third of the time. An acknowledgement is written to one disk only.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use super::{What, World};
 
 const DISKS: usize = 3;
 
-/// The slots of all nodes, and what was written last.
+/// The slots of all nodes, and the last messages written.
 #[derive(Default)]
 pub(super) struct Disks {
     slots: BTreeMap<NodeId, [Mail; DISKS]>,
-    /// The target's daemon, if it had started, and its number of outages when the last message to it was written.
+    /// The target's daemon, if it had started, and its outage count when the last message to it was written.
     sent: BTreeMap<NodeId, (Option<u64>, u32)>,
     /// [`Disks::started`] of the target at that time.
     sent_after: BTreeMap<NodeId, Option<u64>>,
@@ -25,7 +25,7 @@ pub(super) struct Disks {
     started: BTreeMap<NodeId, u64>,
 }
 
-/// What a daemon watches its disks with. `continues` tells that something is left on the host.
+/// Creates a daemon's disk watcher. `continues` means that an earlier daemon left state on the host.
 pub(super) fn watcher(continues: bool) -> Watcher {
     let names = (1..=DISKS).map(|disk| format!("disk {disk}")).collect();
     let settings = Settings::new(names, &Timeouts::default()).expect("the default is sound");
@@ -33,7 +33,7 @@ pub(super) fn watcher(continues: bool) -> Watcher {
 }
 
 impl World {
-    /// Which disks a host can use.
+    /// The disks that a host can access.
     fn disks_of(&self, id: NodeId) -> std::ops::Range<usize> {
         let turn = self.now.as_millis() / 20_000 + u64::from(id.0);
         match self.faults.dead_bmcs.contains(&id) {
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// The agent writes its message, then waits until it must have had its effect.
+    /// The agent writes its message, then waits until it must have taken effect.
     pub(super) fn send_by_disk(
         &mut self,
         id: NodeId,
@@ -56,14 +56,14 @@ impl World {
             let result = Err("most disks cannot be used".to_owned().into());
             return self.input(id, Input::FenceAgentFinished { run, result });
         }
-        // Nobody can see there whether a node is off.
+        // The disks cannot show whether a node is off.
         if action == "status" {
             return self.input(id, Input::FenceAgentFinished { run, result: Ok(String::new()) });
         }
         let is_fence = matches!(action.as_str(), "off" | "reboot");
         let message = if is_fence { Message::Reset } else { Message::Clear };
         self.trace(|| format!("{id} writes '{message}' for {target} to the disks"));
-        // Half of the senders do not look for receipts, as that of `sbd`.
+        // Half of the senders ignore acknowledgements, like `sbd`.
         let ticket = if is_fence { self.now.as_millis() * (self.now.as_millis() % 2) } else { 0 };
         let mail = Mail { message, from: self.names[&id].clone(), ticket, ..Mail::default() };
         let slots = self.disks.slots.entry(target).or_default();
@@ -72,7 +72,7 @@ impl World {
             self.counts[2] += 1;
             self.checker.power_cut(target);
             let host = &self.hosts[&target];
-            // One that has yet to look at its disks has not started anything.
+            // A daemon that has not read its disks yet has not started any resource.
             let incarnation = host.daemon.as_ref().map(|daemon| daemon.incarnation);
             let has_started =
                 incarnation.is_none() || incarnation == self.disks.started.get(&target).copied();
@@ -85,7 +85,7 @@ impl World {
         self.schedule(self.now + wait, done);
     }
 
-    /// The agent reports success: what ran at the time of the message must have ended.
+    /// The agent reports success: whatever ran at the time of the message must have stopped.
     pub(super) fn check_message(&mut self, target: NodeId) {
         let Some((incarnation, outages)) = self.disks.sent.get(&target).copied() else { return };
         let host = &self.hosts[&target];
@@ -98,7 +98,7 @@ impl World {
             .require(!lives, || format!("disks: node {target} counts as fenced and has not ended"));
     }
 
-    /// The daemon looks at its disks. Returns whether it may feed its watchdog.
+    /// The daemon polls its disks. Returns whether it may feed its watchdog.
     pub(super) fn look_at_disks(&mut self, id: NodeId) -> bool {
         let now = self.now.since(Instant(0));
         let readable = self.disks_of(id);
@@ -125,8 +125,8 @@ impl World {
                     slots[disk].ends_within_ms = if mail.ticket == 0 { 0 } else { 1000 };
                     let sent = self.disks.sent.get(&id);
                     let is_new = sent.is_some_and(|sent| sent.1 == host.outages);
-                    // If most disks return at once with a message, it may be new unless its ticket is
-                    // known.
+                    // If a majority of disks return at once with a message, it may be new unless its ticket
+                    // is known.
                     let is_doubtful = self.once_dead_bmcs.contains(&id) && mail.ticket == 0;
                     self.checker.require(is_new || is_doubtful, || {
                         format!("disks: node {id} is reset again by an old message")

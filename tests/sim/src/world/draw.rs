@@ -1,4 +1,4 @@
-//! The faults of a random run, drawn from its seed before it begins.
+//! Generates the faults of a random run from its seed, before the run begins.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,15 +10,14 @@ use super::releases::Release;
 use super::resources::Workload;
 use super::{Network, Scenario, WALL_MS, corosync, ms, votes};
 
-/// When faults begin, in milliseconds: the cluster has started by then.
+/// The earliest fault time, in milliseconds. The cluster has started by then.
 pub(super) const CALM_MS: u64 = 3000;
 
-/// A fault and when it happens.
+/// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
     /// The time since the beginning of the run.
     pub at: Duration,
-    /// The fault.
     pub fault: Fault,
 }
 
@@ -53,7 +52,7 @@ pub fn draw(scenario: &Scenario) -> Vec<Planned> {
     if Workload::of(scenario.seed).has_far() {
         draw.lose_remote_host(end);
     }
-    // One run in five has only one kind of faults, from which the cluster must recover sooner.
+    // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {
         let nth = draw.rng.below(draw.all.len() as u64) as usize;
         let kind = draw.all[nth].fault.kind();
@@ -98,7 +97,7 @@ impl Draw {
         NodeId(1 + self.rng.below(self.nodes.into()) as u32)
     }
 
-    /// Changes how often something happens, or ends it.
+    /// Changes the rate of a probabilistic fault, or ends it.
     fn often(&mut self, what: Often, limit: u64) {
         let per_mille = self.rng.below(2) * self.rng.below(limit);
         self.add(Fault::Often(what, per_mille));
@@ -193,7 +192,7 @@ impl Draw {
         }
     }
 
-    /// From time to time the witness is down, or out of reach for a node.
+    /// Intermittently stops the witness or makes it unreachable for a node.
     fn lose_witness(&mut self, end: Duration) {
         self.at = ms(CALM_MS) + self.within(0, 10_000);
         while self.at < end {
@@ -209,7 +208,7 @@ impl Draw {
         }
     }
 
-    /// From time to time a node is not needed. Others may be shut down before it is back.
+    /// Intermittently shuts a node down. Other nodes may be shut down before it is back.
     fn shut_nodes_down(&mut self, end: Duration) {
         self.at = ms(CALM_MS) + self.within(0, 5000);
         while self.at < end {
@@ -221,8 +220,7 @@ impl Draw {
         }
     }
 
-    /// From time to time only one of a daemon and its Corosync works. Other hosts may follow before it is
-    /// over.
+    /// Intermittently fails either a daemon or its Corosync. The failures of several hosts may overlap.
     fn lose_daemon_or_corosync(&mut self, end: Duration) {
         self.at = ms(CALM_MS) + self.within(0, 8000);
         while self.at < end {
@@ -241,7 +239,7 @@ impl Draw {
         }
     }
 
-    /// The remote host loses its power, or its connection.
+    /// The remote host loses power or its connection.
     fn lose_remote_host(&mut self, end: Duration) {
         self.at = ms(CALM_MS) + self.within(0, 10_000);
         while self.at < end {
@@ -262,7 +260,7 @@ impl Draw {
         }
     }
 
-    /// Two parts, or sometimes three if there are enough nodes.
+    /// Splits the network into two partitions, or sometimes three if there are enough nodes.
     fn partition(&mut self) {
         let parts = if self.nodes > 2 && self.rng.chance(300) { 3 } else { 2 };
         let mut sides = vec![Vec::new(); parts];
@@ -279,7 +277,7 @@ impl Draw {
         self.add_after(back, Fault::PowerOn(ids));
     }
 
-    /// All hosts lose their power and come back one by one.
+    /// All hosts lose power and come back one by one.
     fn mains_failure(&mut self) {
         let ids: Vec<NodeId> = (1..=self.nodes).map(NodeId).collect();
         self.add(Fault::PowerOff(ids.clone()));
@@ -289,7 +287,7 @@ impl Draw {
         }
     }
 
-    /// A daemon is killed, and the clock may be set before the next one starts.
+    /// A daemon is killed, and the clock may be stepped before the next one starts.
     fn daemon_loss(&mut self, id: NodeId, clock: Option<Duration>) {
         let back = self.within(100, 3000);
         self.add(Fault::KillDaemon(id));
@@ -299,7 +297,7 @@ impl Draw {
         self.add_after(back, Fault::StartDaemon(id));
     }
 
-    /// Some clocks are slightly wrong, some by hours, and some without battery begin at the epoch.
+    /// Some clocks are slightly off, some by hours, and some have no battery and start at the epoch.
     fn clock(&mut self) -> Duration {
         match self.rng.below(10) {
             0..5 => self.within(WALL_MS - 2_000, WALL_MS + 2_000),

@@ -1,4 +1,4 @@
-//! Hosts that write a crash dump, and the fence agent that hears them.
+//! Hosts that write a crash dump, and the fence agent that listens for their notifications.
 
 use std::time::Duration;
 
@@ -7,20 +7,19 @@ use membership_base::NodeId;
 
 use super::{What, World};
 
-/// The agent that waits until a host says that it writes a dump.
+/// The agent that waits for a host's crash dump notification.
 pub(super) const LISTENER: &str = "fence_kdump";
 
 const METADATA: &str = "<resource-agent name=\"fence_kdump\"><actions><action name=\"off\"/>\
     <action name=\"monitor\"/></actions></resource-agent>";
 
-/// A host says so this often, in milliseconds.
+/// The interval between notifications, in milliseconds.
 const SAYS_SO_MS: u64 = 10_000;
-/// How long the agent waits.
+/// The agent's timeout.
 const WAITS: Duration = Duration::from_secs(20);
 
 impl World {
-    /// The kernel of a host crashes. It says that it writes a dump, runs nothing else, and restarts the
-    /// host after this time.
+    /// A host's kernel crashes. The host only sends dump notifications, and reboots after `time`.
     pub(super) fn crash(&mut self, id: NodeId, time: Duration) {
         self.stop_everything(id);
         self.faults.dumps.insert(id);
@@ -46,7 +45,7 @@ impl World {
         }
     }
 
-    /// It has heard something, or its time is over.
+    /// The agent has received a notification or timed out.
     pub(super) fn listened(&mut self, id: NodeId, run: crm_fencer::RunId, target: Option<NodeId>) {
         let result = match target {
             None => Ok(METADATA.to_owned()),
@@ -54,7 +53,7 @@ impl World {
                 self.tell(|w| {
                     format!("{} hears of a crash dump of {}", w.names[&id], w.names[&target])
                 });
-                // Anyone can say so: only what is true ends anything.
+                // Notifications can be forged: only a real crash counts as a fence.
                 if self.hosts[&target].daemon.is_none() {
                     self.checker.fenced(target);
                 }

@@ -1,4 +1,4 @@
-//! Drives the machines of a host, and carries its datagrams.
+//! Drives a host's state machines and transports its datagrams.
 
 use std::hash::Hash;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// Carries out the effects of a host's machines and schedules its next timeout.
+    /// Executes the effects of a host's state machines and schedules its next timeout.
     pub(super) fn drain(&mut self, id: NodeId) {
         while self.ring_step(id) || self.daemon_step(id) {}
         let host = &self.hosts[&id];
@@ -41,7 +41,7 @@ impl World {
         self.check_replica(id);
     }
 
-    /// Has a host look at its machines at this time, unless it does so earlier.
+    /// Schedules a wake-up of a host, unless an earlier one is scheduled.
     pub(super) fn wake_at(&mut self, id: NodeId, at: Instant) {
         let now = self.now;
         let at = at.max(now + Duration::from_nanos(1));
@@ -52,7 +52,7 @@ impl World {
         }
     }
 
-    /// Has a daemon do the next thing. Returns whether there was one.
+    /// Runs one step of a daemon. Returns whether there was any work.
     fn daemon_step(&mut self, id: NodeId) -> bool {
         let now = self.now;
         if self.hosts[&id].hangs_until > now {
@@ -83,7 +83,7 @@ impl World {
         let Some(daemon) = host.and_then(|host| host.daemon.as_mut()) else { return };
         let version = Version::of(daemon.node.cib());
         let seen = daemon.node.is_synced().then_some((daemon.delivering.id, version));
-        // A difference persists, so it is not necessary to check every change of the status.
+        // Divergence persists, so it is not necessary to check every status change.
         let due = version.num_updates.is_multiple_of(4);
         if seen.is_some() && seen != daemon.compared && due {
             let before = std::mem::replace(&mut daemon.compared, seen).map(|(view, _)| view);
@@ -96,7 +96,7 @@ impl World {
         self.checker.version(id, version);
     }
 
-    /// A daemon is told of a view, which the checks know by this `number`.
+    /// Delivers a view to a daemon. The checks identify it by `number`.
     pub(super) fn install(&mut self, id: NodeId, number: u64, told: View, transitional: bool) {
         let now = self.now;
         self.regrouped = now;
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// A host on which nobody listens says so, but not for each datagram.
+    /// A host without a listener replies with port unreachable, subject to a rate limit.
     fn answer(&mut self, to: NodeId, host: NodeId, link: u8) {
         let now = self.now;
         let last = self.host(host).answered.get(&to).copied();
@@ -199,7 +199,7 @@ impl World {
         }
     }
 
-    /// Replies to a client; 0 is one that does not wait.
+    /// Replies to a client. Client 0 does not wait for replies.
     pub(super) fn replied(&mut self, id: NodeId, client: u64, response: &Response) {
         self.answered(client, response);
         if client == 0 {
@@ -220,7 +220,7 @@ impl World {
         }
     }
 
-    /// Records what the node has learned since it requested a plan.
+    /// Records an event that the node received after it requested a plan.
     pub(super) fn misses(&mut self, id: NodeId, event: &EventKind) {
         let what = match event {
             EventKind::Operation { node, resource, action, interval_ms: 0, .. }

@@ -1,4 +1,4 @@
-//! What happens in the world, in the order of time.
+//! The simulator's events and their ordering by time.
 
 use bytes::Bytes;
 use cib_store::Version;
@@ -19,7 +19,7 @@ pub(super) enum What {
         link: u8,
         bytes: Bytes,
     },
-    /// A node is told that nobody listens on the port of the second one.
+    /// The first node receives a port-unreachable reply from the second.
     PortClosed(NodeId, NodeId),
     Wake(NodeId),
     Resubmit(NodeId, u64),
@@ -33,14 +33,14 @@ pub(super) enum What {
         incarnation: u64,
         errand: SecretErrand,
     },
-    /// It is a tool's turn.
+    /// A client's query is due to be answered.
     Asked {
         host: NodeId,
         incarnation: u64,
         client: u64,
         question: Question,
     },
-    /// A slow host has read its log for another one.
+    /// A slow host has finished reading its log for another host.
     LogRead {
         host: NodeId,
         incarnation: u64,
@@ -83,14 +83,14 @@ pub(super) enum What {
         action: String,
         target: NodeId,
     },
-    /// The agent that gives access to shared storage ends, or has said what it can do.
+    /// The unfencing agent exits, or has returned its metadata.
     Unfenced {
         host: NodeId,
         incarnation: u64,
         run: crm_fencer::RunId,
         asked: bool,
     },
-    /// The agent that hears crash dumps ends. Without a target, it says what it can do.
+    /// The crash dump listener exits. Without a target, it returns its metadata.
     Listened {
         host: NodeId,
         incarnation: u64,
@@ -103,15 +103,15 @@ pub(super) enum What {
         call: AlertCallId,
         recipient: String,
     },
-    /// A daemon ends that has said farewell.
+    /// A daemon exits after announcing its departure.
     End {
         host: NodeId,
         incarnation: u64,
         exit: Exit,
     },
-    /// Something happens on the way to the witness.
+    /// An event of the witness or its connections.
     Witness(witness::Step),
-    /// Something happens on the way to the remote host.
+    /// An event of the remote host or its connection.
     Far(far::Step),
     Fault(Fault),
     Heal,
@@ -119,7 +119,7 @@ pub(super) enum What {
 }
 
 impl What {
-    /// Whether it also happens while a daemon hangs on top of Corosync.
+    /// Whether the event is also processed while a daemon on top of Corosync hangs.
     pub(super) fn is_for_ring(&self) -> bool {
         matches!(
             self,
@@ -127,7 +127,7 @@ impl What {
         )
     }
 
-    /// The host concerned: its events wait while it is paused.
+    /// The affected host, whose events are deferred while it is paused.
     pub(super) fn host(&self) -> Option<NodeId> {
         match self {
             What::Packet { to: host, .. }
@@ -155,7 +155,7 @@ impl What {
     }
 }
 
-/// An event. The earliest one comes first.
+/// An event, ordered earliest first.
 pub(super) struct Event {
     pub(super) at: Instant,
     pub(super) seq: u64,

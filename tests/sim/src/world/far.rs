@@ -1,10 +1,9 @@
-//! A remote host: it runs agents for the cluster without being a member. It may be a virtual machine
-//! that is itself a resource of the cluster, and then runs wherever that does. The same goes for the
-//! container of a bundle.
+//! A remote host, which runs agents for the cluster without being a member. It may be a virtual machine or a
+//! bundle's container that is itself a cluster resource, and then runs wherever that resource does.
 //!
-//! Every member can reach it, whatever becomes of the network between members, so one that the others
-//! have lost may go on using it. It carries out the calls for a resource one after the other, and goes
-//! on if the connection breaks.
+//! Every member can reach it regardless of partitions between members, so a member that the others have
+//! declared lost may keep using it. It executes the calls for a resource sequentially, and continues if the
+//! connection breaks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,28 +16,27 @@ use membership_base::{Instant, NodeId, View};
 use super::resources::{CLONED, MACHINE, PROMOTED, runs_once};
 use super::{What, World, ms, operator};
 
-/// Its name, which is also the id of the connection resource, except in a bundle.
+/// The remote host's name, which is also the id of the connection resource, except in a bundle.
 pub(super) const FAR: &str = "far";
 
-/// How the checker identifies it.
+/// The remote host's id in the checker.
 pub(super) const FAR_ID: NodeId = NodeId(1000);
 
-/// The remote host.
 #[derive(Default)]
 pub(super) struct Far {
     down: bool,
     /// The host that it runs on, if it is a virtual machine.
     home: Option<NodeId>,
-    /// Nobody reaches it.
+    /// Unreachable from all members.
     cut: bool,
-    /// What has become of its daemon.
+    /// The state of the remote daemon.
     daemon: Daemon,
-    /// How often it has lost its power.
+    /// The number of power losses.
     outages: u32,
     link: Option<Link>,
     /// The number of connections so far.
     links: u64,
-    /// The calls for each resource: the first one is being carried out.
+    /// The call queue of each resource. The first call is executing.
     calls: BTreeMap<String, VecDeque<Call>>,
     /// The parameter with which each resource was last started.
     at: BTreeMap<String, String>,
@@ -48,7 +46,7 @@ pub(super) struct Far {
 enum Daemon {
     #[default]
     Up,
-    /// It has asked the cluster to stop what runs there, and ends with the connection.
+    /// The daemon has asked the cluster to stop its resources, and exits when the connection closes.
     Leaves,
     Down,
 }
@@ -65,13 +63,13 @@ pub(super) struct Call {
     link: Link,
     run: RunId,
     operation: Operation,
-    /// The members when it was sent, which decide whether it was allowed.
+    /// The members when the call was sent, which determine whether it was allowed.
     members: Vec<NodeId>,
 }
 
-/// What happens next on the way to the remote host.
+/// An event of the remote host or its connection.
 pub(super) enum Step {
-    /// An operation on the connection goes on; it is given up at that time.
+    /// An operation on the connection continues until the given deadline.
     Connection {
         host: NodeId,
         incarnation: u64,
@@ -79,9 +77,9 @@ pub(super) enum Step {
         operation: Operation,
         until: Instant,
     },
-    /// A call arrives, unless the host has lost its power since.
+    /// A call arrives, unless the host has lost power since it was sent.
     Called(u32, Call),
-    /// The first call for a resource ends.
+    /// The first call in a resource's queue completes.
     Done {
         outages: u32,
         resource: String,
@@ -89,9 +87,9 @@ pub(super) enum Step {
     },
     /// The result of a call arrives.
     Answer(Call, Outcome),
-    /// A member notices that its connection is gone.
+    /// A member detects that its connection is broken.
     Broken(NodeId, u64),
-    /// A fence device has switched it.
+    /// A fence device has switched the host's power.
     Switched {
         host: NodeId,
         incarnation: u64,
@@ -148,7 +146,7 @@ impl World {
         }
     }
 
-    /// The member that is connected, if its daemon is up.
+    /// The connection host, if its daemon is up.
     pub(super) fn far_router(&self) -> Option<NodeId> {
         let link = self.far.link.filter(|link| self.alive(link.host, link.incarnation));
         link.map(|link| link.host)
@@ -181,7 +179,7 @@ impl World {
         let reached = !self.far.down && !self.far.cut && self.far.daemon != Daemon::Down;
         let outcome = match operation.action.as_str() {
             "start" | "migrate_from" if reached => {
-                // Whoever was connected notices that sooner or later.
+                // The previous connection host eventually detects the disconnect.
                 self.hang_up_far(own.is_none());
                 self.tell(|w| format!("{} is connected to {FAR}", w.names[&host]));
                 self.far.links += 1;
@@ -210,14 +208,14 @@ impl World {
         self.input(host, Input::AgentFinished { run, outcome });
     }
 
-    /// The connection ends, and its member may notice.
+    /// Closes the connection. The connection host may detect this.
     fn hang_up_far(&mut self, is_noticed: bool) {
         if let Some(link) = self.far.link.take().filter(|_| is_noticed) {
             self.after(0, 2000, What::Far(Step::Broken(link.host, link.incarnation)));
         }
     }
 
-    /// No member is connected any more.
+    /// Clears the connection, so that no member is connected.
     fn disconnect_far(&mut self, is_noticed: bool) {
         self.hang_up_far(is_noticed);
         if self.far.daemon == Daemon::Leaves {
@@ -226,7 +224,7 @@ impl World {
         }
     }
 
-    /// A member has an agent called on the remote host.
+    /// A member calls an agent on the remote host.
     pub(super) fn call_far(
         &mut self,
         (host, incarnation): (NodeId, u64),
@@ -238,7 +236,7 @@ impl World {
         let members = self.host(host).daemon.as_ref().map(|d| d.view.members.clone());
         let mut members = members.unwrap_or_default();
         members.push(FAR_ID);
-        // What is sent on a connection that has just broken gets lost. The member hears of that.
+        // A call on a connection that has just broken is lost. The member is notified of the disconnect.
         let Some(link) = own else { return };
         let call = Call { link, run, operation, members };
         self.after(0, 3, What::Far(Step::Called(self.far.outages, call)));
@@ -315,8 +313,8 @@ impl World {
         self.begin_call(resource);
     }
 
-    /// A member's daemon ends. If nobody is left who was with it, nobody knows any more with which
-    /// parameters something was started here: the configured ones have to do.
+    /// A member's daemon exits. If no daemon that shared its view is left, the start parameters of the remote
+    /// resources are lost, and the configured ones are used.
     pub(super) fn forget_at_far(&mut self, lost: NodeId) {
         let knows = |view: &View| view.members.contains(&lost);
         let mut others = self.hosts.values().filter(|host| host.id != lost);
@@ -342,7 +340,7 @@ impl World {
         self.far.daemon = Daemon::Up;
     }
 
-    /// Its daemon is told to end, and asks the cluster to stop what runs there.
+    /// Shuts down the remote daemon, which asks the cluster to stop its resources.
     pub(super) fn shut_far_down(&mut self) {
         let Some(router) = self.far_router() else { return self.far.daemon = Daemon::Down };
         self.far.daemon = Daemon::Leaves;
@@ -357,13 +355,13 @@ impl World {
         self.far.daemon == Daemon::Down
     }
 
-    /// The virtual machine was migrated live: it and its connection go on.
+    /// The virtual machine was live-migrated: it keeps running, and its connection stays up.
     pub(super) fn machine_moved(&mut self, home: NodeId) {
         self.far.home = Some(home);
         self.checker.guest_started(FAR_ID, home);
     }
 
-    /// The virtual machine may have started or ended.
+    /// Updates the remote host after its virtual machine may have started or stopped.
     pub(super) fn follow_machine(&mut self) {
         let home = self.checker.active(MACHINE).first().copied();
         if !self.workload.has_guest() || home == self.far.home {
@@ -388,12 +386,12 @@ impl World {
         }
     }
 
-    /// The connection breaks, though both sides are fine.
+    /// Breaks the connection while both sides stay up.
     pub(super) fn break_far_connection(&mut self) {
         self.disconnect_far(true);
     }
 
-    /// Nobody reaches the remote host any more, or everybody does again.
+    /// Makes the remote host unreachable, or reachable again, for all members.
     pub(super) fn cut_far_off(&mut self, cut: bool) {
         self.far.cut = cut;
         if cut {

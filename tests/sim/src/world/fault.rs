@@ -1,4 +1,4 @@
-//! The faults of random runs and stories, as data and as text.
+//! The faults of random runs and text scenarios, with their text form.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,17 +16,17 @@ pub enum Fault {
     PowerOn(Vec<NodeId>),
     /// `kill daemon on NODE`: its resources keep running.
     KillDaemon(NodeId),
-    /// `daemon on NODE hangs for TIME`, while Corosync goes on there. Only on Corosync.
+    /// `daemon on NODE hangs for TIME`, while Corosync keeps running there. Only on Corosync.
     Hang(NodeId, Duration),
-    /// `kill corosync on NODE`: it is started again with the daemon. Only on Corosync.
+    /// `kill corosync on NODE`: it is restarted with the daemon. Only on Corosync.
     KillCorosync(NodeId),
     /// `start daemon on NODE`
     StartDaemon(NodeId),
-    /// `shut down NODE`: its daemon leaves in good order.
+    /// `shut down NODE`: its daemon leaves cleanly.
     ShutDown(NodeId),
     /// `pause NODE for TIME`
     Pause(NodeId, Duration),
-    /// `partition NODE… | NODE… | …`: nodes that are not named stay together.
+    /// `partition NODE… | NODE… | …`: the unlisted nodes form one more partition.
     Partition(Vec<Vec<NodeId>>),
     /// `heal`: ends all partitions and repairs all connections.
     Heal,
@@ -55,7 +55,7 @@ pub enum Fault {
     UnreliableDevice(NodeId),
     /// `witness stops`
     WitnessStops,
-    /// `witness starts`: it has forgotten everything.
+    /// `witness starts`, without its previous state.
     WitnessStarts,
     /// `NODE does not reach the witness`
     WitnessCut(NodeId),
@@ -69,7 +69,7 @@ pub enum Fault {
     DiskFree(NodeId),
     /// `disks take up to TIME` longer.
     SlowDisks(Duration),
-    /// `ring of NODE is full`: it refuses the next message.
+    /// `ring of NODE is full`: it rejects the next message.
     RingFull(NodeId),
     /// `install next release on NODE`, or `second-next`, or `same`: for its next daemon.
     Install(NodeId, Release),
@@ -83,7 +83,7 @@ pub enum Fault {
     FastBoots(bool),
     /// `clock of NODE shows TIME` since 1970.
     Clock(NodeId, Duration),
-    /// `NODE writes a crash dump for TIME`: its kernel has crashed, and restarts the host then.
+    /// `NODE writes a crash dump for TIME`: its kernel has crashed, and the host reboots afterwards.
     Dump(NodeId, Duration),
     /// `somebody says that NODE writes a crash dump`
     ForgedDump(NodeId),
@@ -93,7 +93,7 @@ pub enum Fault {
     FarOn,
     /// `remote host shuts down` its daemon.
     FarLeaves,
-    /// `remote connection breaks`: both sides go on.
+    /// `remote connection breaks`: both sides stay up.
     FarHangsUp,
     /// `remote host is out of reach`, for all members.
     FarCut,
@@ -101,7 +101,7 @@ pub enum Fault {
     FarReached,
 }
 
-/// Faults that occur at random.
+/// Probabilistic faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Often {
     /// Datagrams are lost.
@@ -118,7 +118,7 @@ pub enum Often {
     AgentsHang,
     /// Plans take up to 500 ms.
     PlansSlow,
-    /// An attacker answers datagrams in the name of the receiver: nobody listens on the port.
+    /// An attacker forges port-unreachable replies from the receiver.
     Denied,
 }
 
@@ -136,15 +136,15 @@ const OFTEN: [(Often, &str); 8] = [
 /// Kinds of faults, each with its own recovery time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Hosts lose their power.
+    /// Hosts lose power.
     Power,
-    /// Daemons end.
+    /// Daemons exit.
     Daemon,
     /// Hosts are paused.
     Pause,
     /// The network is partitioned, or nodes do not receive datagrams.
     Cut,
-    /// Datagrams are lost, late, repeated or redirected.
+    /// Datagrams are lost, delayed, duplicated or redirected.
     Noise,
     /// Fence devices fail or are slow.
     Devices,
@@ -154,12 +154,12 @@ pub enum Kind {
     Disks,
     /// Plans are slow.
     Plans,
-    /// Wall clocks are set.
+    /// Wall clocks are stepped.
     Clocks,
 }
 
 impl Fault {
-    /// The kind of fault that it begins or ends.
+    /// The kind of fault that this event begins or ends.
     pub fn kind(&self) -> Kind {
         match self {
             Fault::PowerOff(_) | Fault::PowerOn(_) | Fault::FastBoots(_) => Kind::Power,
@@ -188,7 +188,7 @@ impl Fault {
         }
     }
 
-    /// Whether it begins a fault.
+    /// Whether this event begins a fault.
     pub fn is_harm(&self) -> bool {
         let over = matches!(
             self,

@@ -1,4 +1,4 @@
-//! Injects faults and ends them.
+//! Injects and clears faults.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Faults {
-    /// How often that happens, in one of a thousand cases.
+    /// The rate of a probabilistic fault, per mille.
     fn often(&mut self, what: Often) -> &mut u64 {
         match what {
             Often::Lost => &mut self.loss_per_mille,
@@ -46,7 +46,7 @@ impl Faults {
         }
     }
 
-    /// Whether two nodes are in different parts of the network.
+    /// Whether two nodes are in different partitions.
     pub(super) fn are_apart(&self, one: NodeId, other: NodeId) -> bool {
         let part = |id| self.parts.iter().position(|part| part.contains(&id));
         part(one) != part(other)
@@ -72,7 +72,7 @@ impl World {
         self.host(id).power = false;
     }
 
-    /// A host stops at once, with all that runs there.
+    /// Stops a host and all its resources immediately.
     pub(super) fn stop_everything(&mut self, id: NodeId) {
         self.checker.power_lost(id);
         self.follow_machine();
@@ -119,7 +119,7 @@ impl World {
         self.host(id).disk.interrupt(random);
     }
 
-    /// A fault begins or ends.
+    /// Begins or ends a fault.
     pub(super) fn strike(&mut self, fault: &Fault) {
         self.trace(|| fault.to_string());
         self.tell_fault(fault);
@@ -185,12 +185,12 @@ impl World {
         }
     }
 
-    /// A host that is booting, or whose daemon is being started, needs some time.
+    /// Schedules the daemon's start after the boot or startup delay.
     fn switched_on(&mut self, id: NodeId) {
         self.schedule(self.now + self.boot_takes, What::Boot(id));
     }
 
-    /// A wall clock is set; a daemon that runs notices.
+    /// Sets a wall clock. A running daemon detects the step.
     fn clock_shows(&mut self, id: NodeId, clock: Duration) {
         self.host(id).clock = clock;
         if self.paused(id).is_none() {
@@ -198,8 +198,7 @@ impl World {
         }
     }
 
-    /// Sets a host's wall clock: slightly wrong, wrong by hours, or to the epoch as without
-    /// battery.
+    /// Sets a host's wall clock: slightly off, off by hours, or to the epoch as without a battery.
     pub(super) fn set_clock(&mut self, id: NodeId) {
         let clock = match self.rng.below(10) {
             0..5 => self.rng.between(ms(WALL_MS - 2_000), ms(WALL_MS + 2_000)),

@@ -15,22 +15,22 @@ const HUNG: &str = "hung";
 /// The effect of a fence agent that was killed while it was reading a state.
 const KILLED: &str = "killed";
 
-/// How long a node takes to tell its name at most.
+/// The maximum time that a node takes to announce its name.
 const TELLS_NAME: Duration = Duration::from_millis(10);
 
-/// What the fence agent says about itself.
+/// The fence agent's metadata.
 const METADATA: &str = "<resource-agent name=\"fence_sim\"><actions><action name=\"on\"/>\
     <action name=\"off\"/><action name=\"reboot\"/><action name=\"status\"/></actions>\
     </resource-agent>";
 
-/// An agent that gives hosts access to shared storage, and does nothing else.
+/// An agent that only unfences: it gives hosts access to shared storage.
 pub(super) const FABRIC: &str = "fence_fabric";
 
 const FABRIC_METADATA: &str = "<resource-agent name=\"fence_fabric\"><actions>\
     <action name=\"on\" on_target=\"1\" automatic=\"1\"/></actions></resource-agent>";
 
 impl World {
-    /// Runs [`FABRIC`]: a host gets access by itself.
+    /// Runs [`FABRIC`]. Each host unfences itself.
     pub(super) fn run_fabric_agent(
         &mut self,
         id: NodeId,
@@ -77,7 +77,7 @@ impl World {
             options.iter().find(|o| o.0 == name).map(|o| o.1.clone()).unwrap_or_default()
         };
         let (action, name) = (get("action"), get("nodename"));
-        // The latter asks for the device itself, which is not that of a single node.
+        // `monitor` checks the device itself, which does not belong to a single node.
         if matches!(action.as_str(), "metadata" | "monitor") {
             let (host, target) = (id, NodeId(0));
             return self.schedule(
@@ -107,7 +107,7 @@ impl World {
         self.after(20 + slow, 400 + slow, switched);
     }
 
-    /// An agent that is killed takes a moment to end. What it would have said afterwards is ignored.
+    /// A killed agent takes a moment to exit. Its later result is ignored.
     pub(super) fn kill_fence_agent(
         &mut self,
         id: NodeId,
@@ -118,9 +118,9 @@ impl World {
         self.after(0, 1500, What::PowerSwitched { host: id, incarnation, run, action, target });
     }
 
-    /// A DC orders a fence. A node that only went missing has time to return, unless it has lost its
-    /// power about then. With failing agents, a node may also be fenced because it could not stop
-    /// something.
+    /// Checks a fence that a DC has ordered. A node that only went missing gets a grace period, unless it
+    /// lost power at about that time. With failing agents, a node may also be fenced because of a failed
+    /// stop.
     pub(super) fn check_patience(&mut self, by: NodeId, target: NodeId) {
         let Some(host) = self.hosts.get(&target) else { return };
         let bad = self.faults.agents_fail_per_mille + self.faults.agents_hang_per_mille > 0;
@@ -132,7 +132,8 @@ impl World {
         let is_cut = |since| host.cut_at.is_some_and(|at| at + noticed > since) || was_off(since);
         let Some(since) = since.filter(|since| !is_cut(*since)) else { return };
         let waited = self.now.since(since);
-        // A node without a configured name counts as absent until it has told it, and absences add up.
+        // A node without a configured name counts as absent until it has announced its name, and absences
+        // accumulate.
         let nameless = if self.network.unnamed { TELLS_NAME } else { Duration::ZERO };
         self.checker.require(waited + nameless >= self.patience(), || {
             format!(
@@ -143,15 +144,14 @@ impl World {
         });
     }
 
-    /// A node reports whether another one can be fenced: of a device that has always worked, there is
-    /// nothing to report.
+    /// Checks a fence-readiness report: a device that has always worked must have no problems.
     pub(super) fn check_readiness(&mut self, by: NodeId, event: &EventKind) {
         let EventKind::Readiness(readiness) = event else { return };
         let has_failed = |node: &String| {
             let mut failed = self.once_dead_bmcs.iter();
             failed.any(|id| self.names[id] == *node)
         };
-        // A BMC fails for all nodes, a disk for the one that has lost its path to it.
+        // A BMC fails for all nodes, a disk only for the node that has lost its path to it.
         let mut users = readiness.problems.iter().flat_map(|problem| &problem.members);
         let is_right = match self.workload.has_disks() {
             true => users.all(has_failed),
@@ -162,8 +162,8 @@ impl World {
         });
     }
 
-    /// Cuts the power, if the BMC works. The agent still has to check the state, switch the host on
-    /// again and report; until then nobody knows about it, although the target may already boot.
+    /// Cuts the power if the BMC works. The agent still has to verify the state, power the host on again and
+    /// report; until then the cluster does not know of the fence, although the target may already be booting.
     pub(super) fn power_switched(
         &mut self,
         id: NodeId,

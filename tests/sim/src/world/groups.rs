@@ -1,4 +1,4 @@
-//! Programs on the hosts that are in process groups and send each other messages.
+//! Simulated programs that join process groups and exchange messages.
 
 use membership_base::{Delivered, Guarantee, NodeId, Rng};
 use membership_cpg::{ClientId, Effect, Groups, Name, RingId};
@@ -7,12 +7,12 @@ use membership_totem::{Input, RingView};
 use super::World;
 use crate::check::Point;
 
-/// Begins the messages of process groups.
+/// The first byte of process group messages.
 const GROUPS: u8 = 254;
 /// Programs on each host.
 const PROGRAMS: u64 = 3;
 
-/// The groups of a host, and how much the ring has delivered for them.
+/// A host's process groups, and the number of messages that the ring has delivered for them.
 pub(crate) struct Programs {
     pub(super) groups: Groups,
     pub(super) at: Point,
@@ -26,14 +26,14 @@ impl Programs {
     }
 }
 
-/// The text in a message for process groups.
+/// The payload of a process group message.
 pub(super) fn message_of(bytes: &[u8]) -> Option<&[u8]> {
     bytes.strip_prefix(&[GROUPS])
 }
 
 impl World {
-    /// Each program may join its group, leave it, or send something. Their decisions have a source of
-    /// their own, so that they do not change anything else in a run.
+    /// Each program may join its group, leave it, or send a message. They use a separate random source, so
+    /// that they do not affect the rest of the run.
     pub(super) fn programs_act(&mut self) {
         if self.calm {
             return;
@@ -49,7 +49,7 @@ impl World {
                 let (client, pid) = (ClientId(program), u32::try_from(program).unwrap_or(0));
                 let name = if program == 0 { b"odd".to_vec() } else { b"all".to_vec() };
                 let group = Name::try_from(name).unwrap_or_default();
-                // Each of these is refused if it makes no sense at this moment.
+                // Each call is rejected if it is invalid in the current state.
                 _ = match rng.below(8) {
                     0 => groups.leave(client),
                     1 | 2 => groups.join(client, group, pid, false),
@@ -81,7 +81,7 @@ impl World {
     }
 
     pub(super) fn tell_programs(&mut self, id: NodeId) {
-        // To send something may deliver it at once, and what came before has to be told first.
+        // Sending may deliver immediately, so earlier events must be delivered first.
         let (mut to_send, mut tolerates) = (Vec::new(), None);
         while let Some(ring) = &mut self.host(id).ring
             && let Some(effect) = ring.programs.groups.poll_effect()
@@ -107,7 +107,7 @@ impl World {
         to_send.into_iter().for_each(|bytes| self.broadcast(id, bytes, Guarantee::Agreed));
     }
 
-    /// What the ring has yet to deliver to some hosts: until then they may know different processes.
+    /// Describes messages that some hosts have not received yet. Until then their process lists may differ.
     pub(super) fn group_messages_left(&self) -> Option<String> {
         let rings = self.hosts.values().filter_map(|host| host.ring.as_ref());
         let points: Vec<Point> = rings.map(|ring| ring.programs.at).collect();
@@ -115,7 +115,7 @@ impl World {
         differ.then(|| format!("groups: not all hosts have the same messages: {points:?}"))
     }
 
-    /// In the end all hosts know the same processes.
+    /// Final check that all hosts have the same process lists.
     pub(super) fn check_groups(&mut self) {
         let rings = self.hosts.values().filter_map(|host| host.ring.as_ref());
         let all = rings.map(|ring| ring.programs.groups.all().collect::<Vec<_>>());

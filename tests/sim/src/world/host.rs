@@ -19,11 +19,11 @@ use super::ring::Ring;
 use super::{Network, Run, WALL_MS};
 use crate::disk::Disk;
 
-/// How long a missing node may take to return before it is fenced.
+/// The grace period before a missing node is fenced.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(3650);
 
-/// Which nodes a daemon has seen go, and when. One that had joined just before is left out: the
-/// absences of a node that comes and goes add up, also those that only others have seen.
+/// The nodes that a daemon has seen leave, and when. Recently joined nodes are excluded, because the absences
+/// of a flapping node accumulate, including those that only other nodes saw.
 #[derive(Default)]
 pub(crate) struct Absences {
     missing: BTreeMap<NodeId, Instant>,
@@ -33,7 +33,7 @@ pub(crate) struct Absences {
 impl Absences {
     pub(crate) fn view(&mut self, now: Instant, before: &[NodeId], members: &[NodeId]) {
         for node in members.iter().filter(|node| !before.contains(node)) {
-            // A transitional view may leave out a node for no time at all.
+            // A transitional view may exclude a node for zero time.
             if self.missing.remove(node) != Some(now) {
                 self.joined.insert(*node, now);
             }
@@ -50,43 +50,42 @@ impl Absences {
     }
 }
 
-/// A daemon that is up.
+/// A running daemon.
 pub(crate) struct Daemon {
     pub(crate) node: Node,
-    /// Its connection to Corosync, while it has one.
+    /// The connection to Corosync, if any.
     pub(crate) member: Option<Member>,
-    /// It has left the ring, and only stops what runs on its host.
+    /// The daemon has left the ring and is only stopping its resources.
     pub(crate) left: bool,
-    /// Resources that were migrated to its host after that. Only a fence ends these.
+    /// Resources that were migrated to the host after the daemon left. Only a fence stops these.
     pub(crate) arrived: Vec<String>,
-    /// The ring has refused one of its messages.
+    /// The ring has rejected one of the daemon's messages.
     pub(crate) has_overflowed: bool,
-    /// It says nothing more, although its ring goes on.
+    /// The daemon sends no more messages, although its ring keeps running.
     pub(crate) silent: bool,
-    /// The same from the election of a DC on.
+    /// Like `silent`, starting with the election of a DC.
     pub(crate) silent_after_election: bool,
     pub(crate) view: View,
     /// The view in which messages are delivered, which may be a transitional one.
     pub(crate) delivering: View,
-    /// Since when nodes that were in its view are not.
     pub(crate) absences: Absences,
-    /// Distinguishes this daemon from earlier ones, so that late events of those are dropped.
+    /// Distinguishes this daemon from earlier ones, so that their late events are dropped.
     pub(crate) incarnation: u64,
     /// Inputs caused by effects; they are handled first.
     pub(crate) own: VecDeque<Input>,
-    /// The view and version at which its CIB was last compared with the others.
+    /// The view and version at which the CIB was last compared with the other replicas.
     pub(crate) compared: Option<(u64, Version)>,
     /// Records the history.
     pub(crate) recorder: Recorder,
     /// The last alert of each recipient.
     pub(crate) alerts: BTreeMap<String, LastAlert>,
-    /// When it has asked all members for their logs.
+    /// The times at which the daemon requested logs from all members.
     pub(crate) asked_logs: Vec<Instant>,
-    /// Reads the CIBs that it plans from.
+    /// The model cache for the scheduler's input.
     pub(crate) cache: ModelCache,
-    /// The first thing that it has learned since it requested its last plan.
+    /// The first event that the daemon received after requesting its last plan.
     pub(crate) missed: Option<String>,
-    /// What it watches its disks with, in runs with disks.
+    /// The SBD watcher, in runs with disks.
     pub(crate) watcher: Option<Watcher>,
 }
 
@@ -94,44 +93,43 @@ pub(crate) struct Daemon {
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     pub(crate) power: bool,
-    /// How often it has lost its power.
+    /// The number of power losses.
     pub(crate) outages: u32,
-    /// When its watchdog was fed last, if it is armed.
+    /// The time at which the watchdog was last fed, if it is armed.
     pub(crate) fed_at: Option<Instant>,
-    /// When it has lost its power last.
+    /// The time of the last power loss.
     pub(crate) cut_at: Option<Instant>,
-    /// When it was last switched on again.
+    /// The time of the last power-on.
     pub(crate) powered_at: Option<Instant>,
-    /// When it has last told each node that nobody listens on the port.
+    /// The time of the last port-unreachable reply to each node.
     pub(crate) answered: BTreeMap<NodeId, Instant>,
     pub(crate) disk: Disk,
-    /// When the disk has finished all requests so far.
+    /// The time at which the disk finishes all queued requests.
     pub(crate) errands_end: Instant,
-    /// That of its next daemon.
+    /// The release of the next daemon.
     pub(crate) release: Release,
     /// The ring has no room for the next message.
     pub(crate) ring_is_full: bool,
-    /// Its next daemon hangs before it greets the other members.
+    /// The next daemon hangs before sending its join message.
     pub(crate) hangs_when_joining: bool,
-    /// Its next daemon hangs after it has greeted them.
+    /// The next daemon hangs after sending its join message.
     pub(crate) hangs_after_greeting: bool,
     pub(crate) ring: Option<Ring>,
     pub(crate) daemon: Option<Daemon>,
     /// The last process id of a daemon.
     pub(crate) pids: u32,
-    /// The reading of its wall clock when the simulation began.
+    /// The wall-clock time at the start of the simulation.
     pub(crate) clock: Duration,
-    /// The end of its pause.
     pub(crate) paused_until: Instant,
-    /// The end of a pause of its daemon alone.
+    /// The end of a pause that only affects the daemon.
     pub(crate) hangs_until: Instant,
-    /// The time of its next scheduled wake-up.
+    /// The time of the next scheduled wake-up.
     pub(crate) wake_at: Option<Instant>,
-    /// Whether it may use the shared storage; lost with the power.
+    /// Whether the host may use the shared storage. Reset by a power loss.
     pub(crate) unfenced: bool,
-    /// The started resources, for the next daemon; lost with the power.
+    /// The started resources, for the next daemon. Cleared by a power loss.
     pub(crate) started: BTreeMap<String, StartedWith>,
-    /// The node's transient attributes, for a daemon that follows a crash.
+    /// The node's transient attributes, for the next daemon after a crash.
     pub(crate) attributes: Vec<crm_attributes::Update>,
     /// The parameter with which each resource was last started here.
     pub(crate) at: BTreeMap<String, String>,
@@ -177,7 +175,7 @@ impl Host {
         }
     }
 
-    /// When its daemon goes on.
+    /// The time at which the daemon resumes.
     pub(crate) fn resumes(&self) -> Instant {
         self.paused_until.max(self.hangs_until)
     }
@@ -188,13 +186,13 @@ impl Host {
         self.disk.incarnation
     }
 
-    /// Whether its daemon knows that the ring is looking for members. Corosync does not tell.
+    /// Whether the daemon knows that the ring is in the gather phase. Corosync does not report this.
     pub(crate) fn is_gathering(&self) -> bool {
         let is_own = self.daemon.as_ref().is_some_and(|daemon| daemon.member.is_none());
         is_own && self.ring.as_ref().is_some_and(|ring| ring.gathering)
     }
 
-    /// Starts a daemon from what is on disk.
+    /// Starts a daemon from the state on disk.
     pub(crate) fn boot(
         &mut self,
         now: Instant,
@@ -220,10 +218,10 @@ impl Host {
             votes_only: rules.votes_only.clone(),
             cluster: "sim".to_owned(),
             incarnation,
-            // Most runs do without encryption to save time.
+            // Most runs disable encryption to save time.
             encrypted: true,
             patience,
-            // In these runs they are also online whenever they start, whatever the CIB says.
+            // In these runs, nodes also always start online, regardless of the CIB.
             start_standby: network.unnamed.then_some(false),
             watchdog,
             wall_ms: u64::try_from(self.clock.as_millis()).unwrap_or(u64::MAX),

@@ -1,4 +1,4 @@
-//! Tools that ask all members for what they have logged.
+//! Simulated clients that request the logs of all members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,27 +10,27 @@ use membership_qdevice::wire::RingId;
 
 use super::{What, World, ms, operator};
 
-/// The time within which a node has to answer.
+/// The timeout for a node's reply.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// How many questions a node may ask the members in that time.
+/// The maximum number of log requests that a node may send to the members within that time.
 const ASKED_MAX: usize = 8;
-/// How many tools ask at the same moment if there are too many.
+/// The number of simultaneous clients in an overload burst.
 const CROWD: u64 = 20;
-/// Clients with lower numbers change something.
+/// Lower client ids belong to writers.
 const FIRST_CLIENT: u64 = 1 << 32;
-/// The answer of a host that cannot read its log.
+/// The reply of a host that cannot read its log.
 const UNREADABLE: &str = "its log cannot be read";
 
-/// The tools and their questions.
+/// The clients and their requests.
 #[derive(Default)]
 pub(super) struct Logs {
-    /// How many tools have asked.
+    /// The number of clients so far.
     count: u64,
-    /// Those that may still wait for an answer, by client.
+    /// Requests that may still be pending, by client.
     open: BTreeMap<u64, Asked>,
 }
 
-/// A tool's question.
+/// A client's log request.
 struct Asked {
     host: NodeId,
     at: Instant,
@@ -41,13 +41,13 @@ struct Asked {
 }
 
 impl World {
-    /// From time to time a tool asks a node, or so many do that some have to be refused. This has a
-    /// source of random decisions of its own, as with [`World::programs_act`].
+    /// Occasionally sends a request to a node, or a burst so large that some requests must be rejected. Uses
+    /// a separate random source, like [`World::programs_act`].
     pub(super) fn ask_for_logs(&mut self) {
         if self.calm {
             return;
         }
-        // A daemon that ends answers nobody.
+        // A daemon that exits does not reply to pending requests.
         let checker = &self.checker;
         self.logs.open.retain(|client, _| checker.is_waiting(*client));
         let late = self.logs.open.values().find(|asked| self.is_late(asked)).map(|a| a.host);
@@ -71,19 +71,19 @@ impl World {
             let (at, ring, healed) = (self.now, self.settled_ring(host), self.faults.over);
             self.logs.open.insert(client, Asked { host, at, ring, healed });
             self.checker.asked(client, host, at, None);
-            // Instead of a time, this says who asks, and which question it is. Two tools share one.
+            // The time range encodes the requesting host and the request id. Two clients share each id.
             let request = Request::Log { from_ms: host.0.into(), to_ms: first + tool / 2 };
             self.input(host, Input::Client { id: client, who: operator(), request });
         }
     }
 
-    /// What a host has logged: its name, so that it cannot be taken for another one's log.
+    /// A host's simulated log: its name, so that logs cannot be confused.
     pub(super) fn read_log(&mut self, id: NodeId, (asker, question): (u64, u64)) -> NodeLog {
         let now = self.now;
         if asker == u64::from(id.0)
             && let Some(daemon) = &mut self.host(id).daemon
         {
-            // It asks the other members at the same time.
+            // The daemon queries the other members concurrently.
             daemon.asked_logs.push(now);
             let count = self.questions_under_way(id);
             self.checker.require(count <= ASKED_MAX, || {
@@ -98,8 +98,8 @@ impl World {
         NodeLog { lines: vec![line; 3], ..NodeLog::default() }
     }
 
-    /// Gives an input back if it comes at once. Until the faults are over, hosts sometimes take long to read
-    /// their log for another one, even longer than that one waits.
+    /// Returns the input unless it is delayed. Until the faults are over, hosts are sometimes slow to read
+    /// their log for another host, even beyond that host's timeout.
     pub(super) fn unless_slow(
         &mut self,
         host: NodeId,
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Checks the answer to a tool that has asked for logs.
+    /// Checks the reply to a log request.
     pub(super) fn check_logs(&mut self, client: u64, response: &Response) {
         let Some(asked) = self.logs.open.remove(&client) else { return };
         let flaw = match response {
@@ -135,7 +135,7 @@ impl World {
         });
     }
 
-    /// What is wrong with the logs that a tool gets.
+    /// Describes the defect in a reply, if any.
     fn flaw(&self, asked: &Asked, logs: &[NodeLog]) -> Option<String> {
         // Each simulated host has lines, or a reason why it has none.
         let is_right = |log: &NodeLog| {
@@ -145,7 +145,7 @@ impl World {
         if let Some(log) = logs.iter().find(|log| !is_right(log)) {
             return Some(format!("this is not the log of {}: {log:?}", log.node));
         }
-        // Nobody is given up before the time is over, and without faults nobody at all.
+        // No member is reported as missing before the timeout, and none at all without faults.
         let stays = |id: &NodeId| asked.ring.is_some() && self.settled_ring(*id) == asked.ring;
         let all_tell = match self.now.since(asked.at) < ANSWER_TIME {
             true => stays(&asked.host),
@@ -165,7 +165,7 @@ impl World {
         Some(format!("the log of node {silent} is not there"))
     }
 
-    /// The last ring of a host, if its node knows the members and gets their messages.
+    /// The last ring of a host, if its node knows the members and receives their messages.
     fn settled_ring(&self, id: NodeId) -> Option<(RingId, Option<u64>)> {
         let host = &self.hosts[&id];
         let (daemon, ring) = host.daemon.as_ref().zip(host.ring.as_ref())?;
@@ -175,14 +175,14 @@ impl World {
         (!waits && !daemon.left).then_some((ring.id, view))
     }
 
-    /// Whether a node has not answered in time, although it was not paused. It may be woken a moment
-    /// after its deadline.
+    /// Whether a node missed its reply deadline without being paused. It may wake up slightly after the
+    /// deadline.
     fn is_late(&self, asked: &Asked) -> bool {
         let due = (asked.at + ANSWER_TIME).max(self.hosts[&asked.host].resumes());
         self.now.since(due) > ms(1)
     }
 
-    /// Whether a node has left the cluster, or asks the members as much as it may.
+    /// Whether a node has left the cluster or has reached its request limit.
     fn may_refuse(&self, id: NodeId) -> bool {
         let has_left = self.hosts[&id].daemon.as_ref().is_some_and(|daemon| daemon.left);
         has_left || self.questions_under_way(id) == ASKED_MAX

@@ -1,11 +1,10 @@
-//! Random decisions, which stories do without.
+//! The random source, which text scenarios disable.
 
 use std::time::Duration;
 
 use membership_base::Rng;
 
-/// A source of random decisions. In a story there are none: durations are constant, and nothing
-/// happens by itself.
+/// A source of random decisions. When disabled, durations are constant and no random events occur.
 pub(super) struct Luck {
     rng: Rng,
     steady: bool,
@@ -16,7 +15,7 @@ impl Luck {
         Luck { rng: Rng::new(seed), steady: false }
     }
 
-    /// Without random decisions from now on.
+    /// Disables randomness from now on.
     pub(super) fn hold(&mut self) {
         self.steady = true;
     }

@@ -1,16 +1,18 @@
-//! The mandatory orders of a run, of which some are drawn at random, and what they demand of agents (invariant 9).
+//! The mandatory orderings of a run, some of them random, and the resulting constraints on agent calls
+//! (invariant 9).
 
 use membership_base::Rng;
 
 use super::resources::Workload;
 
-/// A top-level resource that can be part of an order.
+/// A top-level resource that can be part of an ordering.
 struct Part {
     id: &'static str,
     primitives: &'static [&'static str],
 }
 
-/// Orders only lead forward in this list, so that they form no loop with each other or with the fixed ones.
+/// Orderings only point forward in this list, so that they form no cycle with each other or with the fixed
+/// ones.
 const PARTS: [Part; 7] = [
     Part { id: "net-clone", primitives: &["net"] },
     Part { id: PROMOTABLE, primitives: &["pg"] },
@@ -21,13 +23,13 @@ const PARTS: [Part; 7] = [
     Part { id: "vip", primitives: &["vip"] },
 ];
 
-/// What follows it is ordered after its promotion.
+/// Its successors are ordered after its promotion.
 const PROMOTABLE: &str = "pg-clone";
 
-/// The clones come first in [`PARTS`]. They do not depend on anything drawn.
+/// The clones come first in [`PARTS`]. They have no random predecessors.
 const CLONES: usize = 2;
 
-/// The orders of every run, as primitives: first, then, and whether it only holds on the same node.
+/// The fixed orderings, as primitives: first, then, and whether it only applies on the same node.
 const FIXED: [(&str, &str, bool); 4] = [
     ("db", "web", false),
     ("shop-fs", "shop-app", false),
@@ -55,7 +57,7 @@ fn drawn(workload: Workload) -> Vec<(&'static Part, &'static Part)> {
     pairs.filter(|(first, _)| rng.chance(if first.id == PROMOTABLE { 500 } else { 200 })).collect()
 }
 
-/// The constraints of the drawn orders. Some are written as sets.
+/// The constraints for the random orderings. Some are written as resource sets.
 pub(super) fn constraints(workload: Workload) -> String {
     let constraint = |(at, (first, then)): (usize, (&Part, &Part))| {
         let action = if first.id == PROMOTABLE { "promote" } else { "start" };
@@ -75,14 +77,14 @@ pub(super) fn constraints(workload: Workload) -> String {
     drawn(workload).into_iter().enumerate().map(constraint).collect()
 }
 
-/// Puts the elements of the resources into the order of this run.
+/// Shuffles the resource elements for this run.
 pub(super) fn shuffle(workload: Workload, elements: &mut [String]) {
     let Some(seed) = workload.drawn_from() else { return };
     let mut rng = Rng::new(!seed);
     elements.sort_by_cached_key(|_| rng.next_u64());
 }
 
-/// Whether an order forbids `new` to begin while `other` is running.
+/// Whether an ordering forbids `new` to begin while `other` is running.
 pub(super) fn forbids(workload: Workload, new: Call<'_>, other: Call<'_>, same_node: bool) -> bool {
     let ends = |call: Call<'_>| call.action == "stop" && call.is_active;
     let is_fixed = |first: &str, then: &str| {
@@ -98,7 +100,7 @@ pub(super) fn forbids(workload: Workload, new: Call<'_>, other: Call<'_>, same_n
     if new.action == "start" {
         return match find(other.resource, new.resource) {
             Some(PROMOTABLE) => matches!(other.action, "promote" | "demote"),
-            // One instance may stop while others serve.
+            // One instance may stop while others keep running.
             Some("net-clone") => other.action == "start",
             Some(_) => other.action == "start" || ends(other),
             None => {

@@ -23,7 +23,7 @@ const SCORE_PAUSE: Duration = Duration::from_secs(1);
 /// The state of `tests/oracle/agents`.
 #[derive(Default)]
 pub(super) struct Recorder {
-    /// How long an agent takes on each node, in milliseconds.
+    /// The duration of an agent call on each node, in milliseconds.
     speeds: [u64; 3],
     calls: Vec<Call>,
     /// The exit status of the monitor of each active resource.
@@ -31,14 +31,13 @@ pub(super) struct Recorder {
     /// By node, resource and action, each with whether it only applies once.
     faults: BTreeMap<(NodeId, String, String), (Outcome, bool)>,
     running: BTreeMap<(NodeId, RunId), Outcome>,
-    /// Nodes whose daemons do not start by themselves.
+    /// Nodes whose daemons do not start automatically.
     pub(super) down: BTreeSet<NodeId>,
     fenced: BTreeSet<String>,
     answer: Option<Response>,
 }
 
-/// Plays a scenario with agents that take so many milliseconds on each node. Returns the transcript,
-/// or the violated invariant.
+/// Runs a scenario with the given agent duration on each node, in milliseconds. Returns the transcript.
 ///
 /// # Errors
 /// If an invariant of the simulator is violated.
@@ -71,7 +70,7 @@ fn id_of(node: &str) -> NodeId {
 }
 
 impl Recorder {
-    /// Decides how a call ends, and changes the resource.
+    /// Determines the result of a call and updates the resource's state.
     fn act(&mut self, id: NodeId, operation: &Operation) -> (Outcome, bool) {
         let resource = (id, operation.resource.clone());
         let key = |action: &str| (id, operation.resource.clone(), action.to_owned());
@@ -119,7 +118,7 @@ impl Recorder {
         }
     }
 
-    /// A host has lost its power. As on real hosts, its daemon is not started at boot.
+    /// A host lost power. As on real hosts, its daemon is not started at boot.
     pub(super) fn power_cut(&mut self, id: NodeId) {
         self.states.retain(|(node, _), _| *node != id);
         self.fenced.insert(format!("node{id}"));
@@ -128,7 +127,7 @@ impl Recorder {
 }
 
 impl World {
-    /// Runs the recording agent; `false` if the operation is for another one.
+    /// Runs the recording agent; `false` if the operation is for another agent.
     pub(super) fn run_recorder(
         &mut self,
         (id, incarnation): (NodeId, u64),
@@ -168,7 +167,7 @@ impl World {
         true
     }
 
-    /// A run has ended or was killed, which may have been one of the recording agent.
+    /// Handles the exit or kill of a run, if it belongs to the recording agent.
     pub(super) fn end_recorder(&mut self, id: NodeId, run: RunId) {
         let outcome = match self.recorder.as_mut().and_then(|all| all.running.remove(&(id, run))) {
             Some(Outcome::Exit(status)) => crm_executor::Outcome::done(status),
@@ -186,7 +185,7 @@ impl World {
         self.until((self.now + time).as_millis());
     }
 
-    /// The last node with a daemon: scenarios take down others.
+    /// The last node with a daemon, because scenarios take down the others.
     fn console(&self) -> NodeId {
         let up = self.hosts.values().rfind(|host| host.daemon.is_some());
         up.expect("a daemon runs").id
@@ -227,7 +226,7 @@ impl World {
         all.find(|element| element.attr("id") == Some(id)).expect("the resource is configured")
     }
 
-    /// Makes the requests that `crm_resource` makes.
+    /// Sends the same requests as `crm_resource`.
     fn run_tool(&mut self, tool: Tool, resource: &str, node: Option<&str>) {
         match (tool, node) {
             (Tool::Cleanup | Tool::Refresh, _) => self.forget(resource, tool == Tool::Cleanup),

@@ -1,24 +1,24 @@
-//! Releases of the daemon, and what only later ones have.
+//! Simulated releases of the daemon, including features of future ones.
 
 use crm_node::Input;
 use membership_base::{Guarantee, NodeId, PROTOCOL, Versions, View};
 
 use super::{Report, Scenario, What, World};
 
-/// The first version of the protocol that this release does not have.
+/// The first protocol version that this release does not support.
 const NEXT: u8 = PROTOCOL.highest + 1;
 
-/// Stands for a kind of message that the next release adds. This release could not read it.
+/// A stand-in for a message type that the next release adds. This release cannot parse it.
 const NEWS: [u8; 2] = [NEXT, 255];
 
-/// A release of the daemon. It works together with the one before and the one after it.
+/// A release of the daemon. Each is compatible with the previous and the next release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// This one.
+    /// The current release.
     Same,
-    /// The next one.
+    /// The next release.
     Next,
-    /// The one after that: it does not work together with this one.
+    /// Two releases ahead, and incompatible with the current one.
     SecondNext,
 }
 
@@ -26,7 +26,7 @@ const RELEASES: [(Release, &str); 3] =
     [(Release::Same, "same"), (Release::Next, "next"), (Release::SecondNext, "second-next")];
 
 impl Release {
-    /// Its name in a story.
+    /// The name in text scenarios.
     pub(super) fn name(self) -> &'static str {
         RELEASES.iter().find(|(release, _)| *release == self).map_or("", |(_, name)| name)
     }
@@ -35,7 +35,7 @@ impl Release {
         RELEASES.iter().find(|(_, known)| *known == name).map(|(release, _)| *release)
     }
 
-    /// The versions of the protocol between nodes that it has.
+    /// The supported versions of the inter-node protocol.
     pub(super) fn versions(self) -> Versions {
         match self {
             Release::Same => PROTOCOL,
@@ -58,14 +58,14 @@ impl World {
         }
     }
 
-    /// Where all members have the next release, they use what is new in it.
+    /// Sends the new message type if all members run the next release.
     pub(super) fn send_news(&mut self, id: NodeId, view: &View) {
         if view.version >= NEXT {
             self.submit(id, NEWS.to_vec(), Guarantee::Agreed);
         }
     }
 
-    /// Whether a message belongs to the next release and is taken by this node.
+    /// Whether a message belongs to the next release and this node accepts it.
     pub(super) fn takes_news(&mut self, id: NodeId, view: &View, message: &[u8]) -> bool {
         if message != NEWS || view.version < NEXT {
             return false;
@@ -78,8 +78,8 @@ impl World {
     }
 }
 
-/// All nodes get the next release, one after the other, while clients change the configuration:
-/// everything has to run after each step, and nobody may be fenced.
+/// Upgrades the nodes one by one while clients change the configuration. All resources must run after each
+/// step, and no node may be fenced.
 pub fn rolling_upgrade(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     for id in world.names.keys().copied().collect::<Vec<_>>() {
@@ -96,8 +96,8 @@ pub fn rolling_upgrade(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// The last node gets a release that does not work with that of the others: these must not notice
-/// it. It joins them once they have the release in between.
+/// The last node gets an incompatible release, which must not affect the other nodes. It joins them once they
+/// run the intermediate release.
 pub fn incompatible_release(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     let stranger = NodeId(scenario.nodes);
@@ -126,7 +126,7 @@ pub fn incompatible_release(scenario: &Scenario) -> Report {
 }
 
 impl World {
-    /// Stops a daemon in good order and starts that of another release.
+    /// Shuts a daemon down cleanly and starts another release.
     fn upgrade(&mut self, id: NodeId, release: Release) {
         self.input(id, Input::Shutdown);
         self.run_for(10_000);

@@ -12,15 +12,15 @@ use super::far::FAR;
 use super::fencing::FABRIC;
 use super::orders;
 
-/// Resources that run once. `db` is migrated live; `web` is started after it; `shop` is a group
-/// with an address that must be on the same node; `temp` is created and deleted; `vm` is the virtual
-/// machine of a guest node, or the container of a bundle with `app` inside.
+/// Single-instance resources. `db` is live-migrated; `web` is started after it; `shop` is a group with a
+/// colocated address; `temp` is created and deleted; `vm` is the virtual machine of a guest node, or the
+/// container of a bundle with `app` inside.
 const ONCE: [&str; 9] =
     ["vip", "temp", "db", "web", "shop-fs", "shop-app", "shop-vip", MACHINE, "app"];
 
 pub(super) const MACHINE: &str = "vm";
 
-/// What the cluster calls the container of the bundle `box`, and the guest node in it.
+/// The ids of the container of the bundle `box`, and of the guest node in it.
 const CONTAINER: &str = "box-podman-0";
 const INSIDE: &str = "box-0";
 
@@ -28,37 +28,37 @@ const INSIDE: &str = "box-0";
 /// same node (`interleave`), `pg` is promoted on one.
 pub(super) const CLONED: [&str; 3] = ["net", "mnt", "pg"];
 
-/// The instances of `lb`, a clone that tells them apart. Each runs once, and a node takes two of them.
+/// The instances of `lb`, a globally unique clone. Each runs once, and a node can run two of them.
 const NUMBERED: [&str; 3] = ["lb:0", "lb:1", "lb:2"];
 
-/// Seeds up to this one are played by tests and scripts, and have no clones on remote nodes, bundles
-/// or tolerated pauses.
+/// Seeds up to this one are used by tests and scripts, and have no clones on remote nodes, bundles or
+/// tolerated pauses.
 pub(super) const PLAYED: u64 = 30;
 
-/// The optional resources of a run: with all of them, every run would take too long.
+/// The optional resources of a run. Enabling all of them would make every run too slow.
 #[derive(Clone, Copy)]
 pub(super) struct Workload {
     shop: bool,
     net: bool,
     pg: bool,
     lb: bool,
-    /// Shared storage, which hosts have to be given access to, and alerts.
+    /// Shared storage that requires unfencing, and alerts.
     storage: bool,
     /// Hosts with watchdogs, and fence devices that mostly fail.
     watchdogs: bool,
-    /// Hosts with watchdogs that are fenced by messages on disks.
+    /// Hosts with watchdogs and SBD fencing.
     disks: bool,
-    /// Nodes may write a crash dump before they are switched off; only in stories.
+    /// Nodes may write a crash dump before they are powered off; only in text scenarios.
     dumps: bool,
     /// There is a remote node.
     far: bool,
-    /// It is a guest node.
+    /// The remote node is a guest node.
     guest: bool,
-    /// Its machine is migrated live.
+    /// The guest's virtual machine is live-migrated.
     live: bool,
-    /// Its machine is the container of a bundle.
+    /// The guest runs in a bundle's container.
     bundle: bool,
-    /// The seed of further orders, and of the order of elements.
+    /// The seed for additional orderings and for the order of elements.
     drawn: Option<u64>,
 }
 
@@ -69,11 +69,11 @@ impl Workload {
         let is = |n| all || seed % 7 % 3 == n;
         let storage = seed.is_multiple_of(11);
         let watchdogs = seed % 13 == 5 && !storage;
-        // The scripts, which use the first seeds, have no rounds in which a host looks at its disks.
+        // The scripts, which use the first seeds, do not poll SBD disks.
         let disks = seed % 17 == 9 && !storage && !watchdogs;
         let far = seed > 7 && seed % 7 == 6 && !storage && !watchdogs && !disks;
         let guest = far && seed.is_multiple_of(2);
-        // One of these clones is there in addition to the rest, or a bundle, or neither.
+        // Adds one of these clones, or a bundle, or neither.
         let extra =
             if far && seed > PLAYED { Rng::new(seed ^ 0x636c_6f6e_6573).below(5) } else { 0 };
         let bundle = guest && extra == 4;
@@ -118,7 +118,7 @@ impl Workload {
         }
     }
 
-    /// The seed of what is drawn at random in the configuration.
+    /// The seed for the random parts of the configuration.
     pub(super) fn drawn_from(self) -> Option<u64> {
         self.drawn
     }
@@ -135,12 +135,12 @@ impl Workload {
         }
     }
 
-    /// Whether an operator finds it in the configuration under this name.
+    /// Whether the configuration has a resource with this id.
     fn configures(self, id: &str) -> bool {
         self.has(id) && !(self.bundle && id == MACHINE)
     }
 
-    /// Whether hosts need access to shared storage before anything is started there.
+    /// Whether hosts must be unfenced before they start resources.
     pub(super) fn has_storage(self) -> bool {
         self.storage
     }
@@ -150,7 +150,7 @@ impl Workload {
         self.watchdogs
     }
 
-    /// Whether hosts are fenced by messages on disks.
+    /// Whether hosts are fenced through SBD.
     pub(super) fn has_disks(self) -> bool {
         self.disks
     }
@@ -160,22 +160,22 @@ impl Workload {
         self.far
     }
 
-    /// Whether that is a guest node.
+    /// Whether the remote node is a guest node.
     pub(super) fn has_guest(self) -> bool {
         self.guest
     }
 
-    /// Whether it is in the container of a bundle.
+    /// Whether the remote node is in a bundle's container.
     pub(super) fn has_bundle(self) -> bool {
         self.bundle
     }
 
-    /// What the cluster calls the remote node.
+    /// The remote node's name in the cluster.
     pub(super) fn far_name(self) -> &'static str {
         if self.bundle { INSIDE } else { FAR }
     }
 
-    /// The resources that run once.
+    /// The single-instance resources.
     pub(super) fn once(self) -> impl Iterator<Item = &'static str> {
         let promoted = self.pg.then_some(PROMOTED);
         ONCE.into_iter().chain(NUMBERED).filter(move |id| self.has(id)).chain(promoted)
@@ -211,8 +211,7 @@ pub(super) const OPERATED: [(&str, &str); 7] = [
     ("primitive", MACHINE),
 ];
 
-/// What a resource is called here: without the number of the instance, unless its clone tells them
-/// apart.
+/// A resource's id without the instance number, unless its clone is globally unique.
 pub(super) fn base(id: &str) -> &str {
     match id {
         CONTAINER => MACHINE,
@@ -221,7 +220,7 @@ pub(super) fn base(id: &str) -> &str {
     }
 }
 
-/// Whether it may be active only once.
+/// Whether the resource may be active on only one host.
 pub(super) fn runs_once(id: &str) -> bool {
     ONCE.contains(&id) || NUMBERED.contains(&id)
 }
@@ -373,7 +372,7 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
     let mut resources = elements.concat();
     constraints += &orders::constraints(workload);
     if workload.pg && workload.far {
-        // The remote node is preferred, so the promoted role moves whenever that is lost or back.
+        // The remote node is preferred, so the promoted role moves whenever that node is lost or returns.
         constraints += &format!(
             "<rsc_location id=\"pg-{FAR}\" rsc=\"pg-clone\" role=\"Promoted\" node=\"{FAR}\" \
              score=\"200\"/>"

@@ -1,4 +1,4 @@
-//! The ring on a host. It is part of the daemon, unless it stands for Corosync.
+//! The ring on a host. It is part of the daemon, unless it stands in for Corosync.
 
 use std::collections::VecDeque;
 
@@ -13,32 +13,32 @@ use super::groups::{Programs, message_of};
 use super::witness::{client_of, control_of};
 use super::{What, World};
 
-/// A host's member of the ring, and what counts its votes.
+/// A host's ring member and vote counter.
 pub(crate) struct Ring {
     pub(crate) totem: Totem,
     pub(crate) views: Views,
     /// Programs that are in process groups.
     pub(crate) programs: Programs,
-    /// Its connection to the witness, if there is one.
+    /// The connection to the witness, if there is one.
     pub(crate) device: Option<Client>,
     /// The last ring.
     pub(crate) id: RingId,
-    /// When it has installed the ring.
+    /// The time at which the ring was installed.
     pub(crate) installed: Instant,
     /// The last transitional view.
     transitional: u64,
-    /// Distinguishes it from earlier ones on its host.
+    /// Distinguishes this member from earlier ones on its host.
     pub(crate) incarnation: u64,
-    /// Messages that the ring has not taken yet, in order.
+    /// Messages that the ring has not accepted yet, in order.
     pub(crate) outbox: VecDeque<(Vec<u8>, Guarantee)>,
-    /// Whether the ring has refused a message, which is submitted again a moment later.
+    /// Whether the ring has rejected a message, which is retried shortly.
     is_full: bool,
-    /// It is looking for members.
+    /// The ring is in the gather phase.
     pub(crate) gathering: bool,
 }
 
 impl Ring {
-    /// When [`World::wake_ring`] is due.
+    /// The deadline for [`World::wake_ring`].
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let device = self.device.as_ref().and_then(Client::poll_timeout);
         [self.totem.poll_timeout(), self.views.quorum().poll_timeout(), device]
@@ -47,14 +47,14 @@ impl Ring {
             .min()
     }
 
-    /// Has the next membership begin with what is known about the votes now.
+    /// Attaches the current vote state to the next membership.
     pub(super) fn attach(&mut self, now: Instant) {
         self.totem.handle(now, totem::Input::Attach(self.views.quorum().attachment()));
     }
 }
 
 impl World {
-    /// A member for a host, which has yet to be started.
+    /// Creates a ring member for a host, without starting it.
     pub(super) fn new_ring(
         &self,
         id: NodeId,
@@ -93,7 +93,7 @@ impl World {
         });
     }
 
-    /// Does something with a host's ring, and all that follows from it.
+    /// Applies `step` to a host's ring and processes the resulting effects.
     pub(super) fn ring(&mut self, id: NodeId, step: impl FnOnce(&mut Ring, Instant)) {
         let now = self.now;
         if let Some(ring) = &mut self.host(id).ring {
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Carries out the next effect of a host's ring. Returns whether there was one.
+    /// Executes the next effect of a host's ring. Returns whether there was one.
     pub(super) fn ring_step(&mut self, id: NodeId) -> bool {
         let Some(ring) = &mut self.host(id).ring else { return false };
         let incarnation = ring.incarnation;
@@ -118,14 +118,14 @@ impl World {
         true
     }
 
-    /// Carries out the ring's remaining effects, such as the farewell.
+    /// Executes the ring's remaining effects, such as the leave message.
     pub(super) fn finish_ring(&mut self, id: NodeId) {
         while let Some(effect) = self.host(id).ring.as_mut().and_then(|r| r.totem.poll_effect()) {
             self.ring_effect(id, effect);
         }
     }
 
-    /// The timeout of the ring itself.
+    /// Handles the ring's own timeout.
     pub(super) fn wake_ring(&mut self, id: NodeId) {
         self.ring(id, |ring, now| {
             if ring.totem.poll_timeout().is_some_and(|at| at <= now) {
@@ -134,7 +134,7 @@ impl World {
         });
     }
 
-    /// The timeouts of the vote counter and of the connection to the witness.
+    /// Handles the timeouts of the vote counter and of the witness connection.
     pub(super) fn wake_quorum(&mut self, id: NodeId) {
         let now = self.now;
         let Some(ring) = &mut self.host(id).ring else { return };
@@ -215,7 +215,7 @@ impl World {
         ring.views.install(now, view, attachments);
         ring.installed = now;
         if !new.transitional {
-            // Corosync does not know that daemons have something to learn from each other.
+            // Corosync does not wait for the daemons to synchronize their state.
             if on_corosync {
                 ring.views.up_to_date();
             }
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    /// Passes on what the ring has reported, with the verdicts on quorum.
+    /// Forwards the ring's reports, with the quorum decisions.
     fn pass_on(&mut self, id: NodeId, report: Report) {
         let now = self.now;
         let view = match report {
@@ -244,14 +244,14 @@ impl World {
         }
     }
 
-    /// Sends a message over the ring, after those that wait.
+    /// Sends a message over the ring, behind the queued ones.
     pub(super) fn broadcast(&mut self, id: NodeId, bytes: Vec<u8>, guarantee: Guarantee) {
         let Some(ring) = &mut self.host(id).ring else { return };
         ring.outbox.push_back((bytes, guarantee));
         self.submit_outbox(id);
     }
 
-    /// Offers the ring the messages that wait, although it was full.
+    /// Retries the queued messages after the ring was full.
     pub(super) fn resubmit(&mut self, id: NodeId, incarnation: u64) {
         if let Some(ring) = self.host(id).ring.as_mut().filter(|r| r.incarnation == incarnation) {
             ring.is_full = false;

@@ -9,7 +9,7 @@ use super::{Report, Reverse, Scenario, What, World, ms, operator, option, resour
 /// The duration of the slow start.
 const SLOW_MS: u64 = 60_000;
 
-/// How often a node loses its power for a moment.
+/// The number of brief power losses of a node.
 const OUTAGES: u32 = 3;
 
 /// The index of `db` among the operator's resources.
@@ -25,8 +25,8 @@ pub fn slow_start(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// For some seconds all resources fail, and cannot be stopped or started: all nodes must be fenced,
-/// including the DC. Afterwards, and after an operator's cleanup, everything must run on all nodes.
+/// For some seconds all resources fail, and cannot be stopped or started: all nodes must be fenced, including
+/// the DC. After that and an operator's cleanup, all resources and nodes must recover.
 pub fn all_stops_fail(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     world.faults.agents_fail_per_mille = 1000;
@@ -45,8 +45,7 @@ pub fn all_stops_fail(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// Nodes repeatedly lose their power for a moment. They boot before their slow fence devices have
-/// cut the power.
+/// Nodes repeatedly lose power for a moment. They boot before their slow fence devices have cut the power.
 pub fn short_outages(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     world.faults.slow_bmc_ms = 1000;
@@ -107,9 +106,9 @@ pub fn cut_off_migration(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// Two nodes lose each other, at any moment and with fence devices of any speed. Both are alive, and
-/// exactly one must survive: it fences the other one once, goes on with everything, and has it back
-/// after the partition.
+/// Two nodes are partitioned at a random time, with fence devices of random speed. Both are alive, and
+/// exactly one must survive: it fences its peer once and runs all resources, and the peer rejoins after the
+/// partition.
 pub fn two_nodes_apart(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     world.faults.slow_bmc_ms = world.rng.below(1500);
@@ -132,9 +131,8 @@ pub fn two_nodes_apart(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// `vip` fails on every node and cannot be stopped: after two fences it must be blocked, with the
-/// reason, and nothing else may be affected. Once it is repaired and cleaned up, everything must
-/// run.
+/// `vip` fails on every node and cannot be stopped: after two fences it must be blocked, with the reason, and
+/// no other resource may be affected. Once it is repaired and cleaned up, all resources must run.
 pub fn one_stop_fails_everywhere(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
     world.answers.insert(("vip".to_owned(), "stop".to_owned()), crm_executor::code::ERROR);
@@ -160,8 +158,8 @@ pub fn one_stop_fails_everywhere(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// The agent of `web` refuses its parameters in every action: nobody may be fenced, and everything
-/// else must run.
+/// The agent of `web` rejects its parameters in every action: no node may be fenced, and all other resources
+/// must run.
 pub fn refused_everywhere(scenario: &Scenario) -> Report {
     let mut world = World::new(scenario.clone());
     for action in ["monitor", "start", "stop"] {
@@ -239,7 +237,7 @@ impl World {
         world
     }
 
-    /// Continues until a time in milliseconds, or until the first violation.
+    /// Runs until a time in milliseconds, or until the first violation.
     pub(super) fn until(&mut self, at_ms: u64) {
         let end = Instant(0) + ms(at_ms);
         while self.checker.violation.is_none() {
@@ -284,7 +282,7 @@ impl World {
             self.expect_vip("when its node lost power");
             self.schedule(self.now, What::Boot(home));
         }
-        // A resource on which `web` depends may have moved with the node: then it starts once more.
+        // A dependency of `web` may have moved with the node, in which case `web` starts again.
         self.durations.clear();
         self.until(14_000 + SLOW_MS + 10_000);
         let well = self.is_well();

@@ -1,4 +1,4 @@
-//! A secret parameter of `web`, which operators change from time to time.
+//! A secret parameter of `web`, which operators change occasionally.
 
 use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
@@ -8,7 +8,7 @@ use membership_base::NodeId;
 use super::World;
 use crate::disk::Disk;
 
-/// The parameter.
+/// The resource and the parameter name.
 const PARAMETER: (&str, &str) = ("web", "key");
 
 /// The operators' changes of the secret.
@@ -40,8 +40,8 @@ pub(super) fn first() -> Disk {
 }
 
 impl World {
-    /// An operator changes the secret: one change at a time, and a failed one is repeated once the
-    /// faults are over.
+    /// An operator changes the secret, one change at a time. A failed change is retried once the faults are
+    /// over.
     pub(super) fn new_secret(&mut self, client: u64) -> Option<Request> {
         let wanted = match self.faults.over {
             true => !self.checker.secret_is_settled(),
@@ -59,7 +59,7 @@ impl World {
         Some(Request::KeepSecret(Change { place: place(), value }))
     }
 
-    /// An agent is started with the secrets on its host.
+    /// Checks the secret with which an agent is started.
     pub(super) fn check_secret(&mut self, id: NodeId, params: &[(String, String)]) {
         let Some((_, value)) = params.iter().find(|(name, _)| name == PARAMETER.1) else { return };
         let Some(daemon) = &self.hosts[&id].daemon else { return };

@@ -1,18 +1,18 @@
-//! Stories: scenarios as text, and the cluster's reaction as text.
+//! Text scenarios ("stories"): a script as input, and a trace of the cluster's reaction as output.
 //!
-//! A story begins with a description and a cluster: `nodes COUNT` (default 3), `votes NODE COUNT`,
-//! `votes-only NODE` (it only votes), `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (so
-//! many are always expected), `tie-breaker NODE...`, `witness`, `lingering-votes` (a node that does not
-//! reach the witness has its vote all the same, as may happen with `corosync-qdevice`), `links COUNT`,
+//! A scenario begins with a description and a cluster: `nodes COUNT` (default 3), `votes NODE COUNT`,
+//! `votes-only NODE`, `wait-for-all`, `last-man-standing`, `allow-downscale VOTES` (the minimum of
+//! expected votes), `tie-breaker NODE...`, `witness`, `lingering-votes` (a node that cannot reach the
+//! witness keeps its vote, as may happen with `corosync-qdevice`), `links COUNT`,
 //! `on-corosync`, `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which
 //! starts after `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a
-//! machine or in a container with `app`), `with dumps` (`fence_kdump` in front of the fence devices),
-//! `with watchdogs`, `option NAME=VALUE`. Its steps begin once that cluster is up and idle:
+//! VM or in a container with `app`), `with dumps` (`fence_kdump` before the fence devices),
+//! `with watchdogs`, `option NAME=VALUE`. The steps begin once that cluster is up and idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
 //! - `at SECONDSs expect CLAIM`: an expectation, see [`World::claim`]
 //!
-//! There are no random decisions, so the output only changes with the behaviour of the machines.
+//! There are no random decisions, so the output only changes with the behaviour of the state machines.
 
 use std::collections::BTreeSet;
 
@@ -32,10 +32,10 @@ use super::resources::{self, Workload};
 use super::{Network, PROMOTED, Scenario, What, World, ms, operator, option, votes};
 use crate::check::Checker;
 
-/// When the steps begin: the cluster has started by then.
+/// The start time of the steps. The cluster is up by then.
 const BEGIN_MS: u64 = 12_000;
 
-/// The result of a story.
+/// The result of a text scenario.
 pub struct Told {
     /// Each step with the events up to the next one.
     pub log: String,
@@ -56,7 +56,7 @@ pub(super) struct Teller {
     unfenceable: BTreeSet<NodeId>,
     /// The number of the operator's last request.
     asked: u64,
-    /// Its result.
+    /// The result of that request.
     answer: Option<Result<(), String>>,
     wrong: Vec<String>,
     /// Whether fencing is disabled.
@@ -66,9 +66,9 @@ pub(super) struct Teller {
 }
 
 impl Teller {
-    /// Prints the events of a random run.
+    /// A writer that prints the events of a random run.
     pub(super) fn printing() -> Teller {
-        // Random runs have no operator's requests.
+        // Random runs have no operator requests.
         Teller { on: true, prints: true, asked: u64::MAX, ..Teller::default() }
     }
 
@@ -77,7 +77,7 @@ impl Teller {
     }
 }
 
-/// Runs a story.
+/// Runs a text scenario.
 ///
 /// # Panics
 /// If a line is invalid.
@@ -267,7 +267,7 @@ impl World {
         world
     }
 
-    /// Reports a fault. In a story the step itself is reported instead.
+    /// Reports a fault. A text scenario reports the step itself instead.
     pub(super) fn tell_fault(&mut self, fault: &Fault) {
         if self.teller.prints {
             self.tell(|_| format!("--- {fault}"));
@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// A node has logged something.
+    /// Records a node's log message.
     pub(super) fn heard(&mut self, id: NodeId, text: &str) {
         if self.teller.on {
             self.teller.said.push(format!("{}: {text}", self.names[&id]));
@@ -360,7 +360,7 @@ impl World {
         self.input(id, Input::Client { id: client, who: operator(), request });
     }
 
-    /// Carries out a step.
+    /// Executes a step.
     fn step_of(&mut self, step: &str) {
         if let Some(fault) = Fault::parse(step) {
             return self.strike(&fault);
@@ -467,7 +467,7 @@ impl World {
         self.ask(id, request);
     }
 
-    /// The same change, to be taken back unless it is confirmed in time by the clock of this host.
+    /// Wraps a change so that it is rolled back unless it is confirmed in time by this host's clock.
     fn to_be_confirmed(&self, id: NodeId, request: &Request, time: &str) -> Request {
         let Request::Cib { operation, force } = request else { panic!("this changes no CIB") };
         let host = &self.hosts[&id];
@@ -491,7 +491,7 @@ impl World {
         self.teller.lines.push(verdict);
     }
 
-    /// Checks a claim; the error says what is true instead.
+    /// Checks an expectation; the error describes the actual state.
     fn claim(&self, claim: &str) -> Result<(), String> {
         let words: Vec<&str> = claim.split_whitespace().collect();
         let daemon = |name: &str| self.hosts[&self.named(name)].daemon.as_ref();

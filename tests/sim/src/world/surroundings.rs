@@ -36,7 +36,7 @@ impl Surroundings<'_> {
         Surroundings { world, id, incarnation }
     }
 
-    /// The daemon leaves the ring and ends.
+    /// The daemon leaves the ring and exits.
     pub(super) fn finish(&mut self, exit: Exit) {
         let id = self.id;
         if !exit.needs_restart() {
@@ -44,7 +44,7 @@ impl Surroundings<'_> {
         }
         match exit {
             Exit::Left | Exit::Forced | Exit::CannotWrite => {
-                // A leaving node lingers: its farewell arrives after all that it has sent.
+                // A leaving node lingers, so that its leave message arrives after all its other messages.
                 self.world.faults.farewell = true;
                 self.leave_ring();
                 self.world.finish_ring(id);
@@ -64,7 +64,7 @@ impl Surroundings<'_> {
         });
         self.world.kill_daemon(id);
         match exit {
-            // In the end, an operator starts those that were shut down.
+            // Once the faults are over, an operator starts the daemons that were shut down.
             Exit::Left | Exit::Forced if self.world.faults.over => {
                 self.world.after(0, 1000, What::Boot(id));
             }
@@ -76,7 +76,7 @@ impl Surroundings<'_> {
         }
     }
 
-    /// When the disk will have finished a new request, after all earlier ones.
+    /// The completion time of a new disk request, behind all queued ones.
     fn disk_is_done(&mut self) -> membership_base::Instant {
         let slow = self.world.faults.slow_disk_ms;
         let takes = self.world.rng.between(ms(1), ms(10 + slow));
@@ -141,7 +141,7 @@ impl Driver for Surroundings<'_> {
         self.world.host(self.id).attributes = attributes;
     }
 
-    /// When a start can begin: after the secrets that are being written.
+    /// A start waits until pending secrets have been written.
     fn run_agent(&mut self, run: crm_executor::RunId, operation: crm_executor::Operation) {
         let (host, incarnation) = (self.id, self.incarnation);
         if operation.agent.is_remote_connection() {
@@ -168,7 +168,7 @@ impl Driver for Surroundings<'_> {
         self.world.call_far((self.id, self.incarnation), run, operation);
     }
 
-    /// The remote host ends agents itself after their timeout.
+    /// The remote host kills timed-out agents itself.
     fn kill_remotely(&mut self, _: &str, _: crm_executor::RunId) {}
 
     fn run_fence_agent(
@@ -209,8 +209,7 @@ impl Driver for Surroundings<'_> {
         let model = Arc::new(daemon.cache.read(&cib, now));
         let flags = PlanFlags::to_carry_out();
         let transition = crm_scheduler::schedule_model(model, now, flags, plan).transition;
-        // The same without anything that was read before. This costs as much as planning, so it is done
-        // at random.
+        // Replan without the cache. This doubles the cost, so only some plans are checked.
         if plan.is_multiple_of(8) {
             let again = crm_scheduler::schedule(&cib, now, flags, plan).transition;
             self.check_plan(plan, &transition, &again);
@@ -220,14 +219,14 @@ impl Driver for Surroundings<'_> {
         if world.faults.cuts_off_migrations {
             world.cut_off_migration(host, &transition);
         }
-        // Most plans take little time, but those of large clusters take longer.
+        // Most plans are fast, but large clusters take longer.
         let slow = world.rng.chance(world.faults.slow_plans_per_mille);
         let transition = Box::new(transition);
         let planned = What::Planned { host, incarnation, plan, transition };
         world.after(0, if slow { 500 } else { 5 }, planned);
     }
 
-    /// Checks a plan that is about to be carried out.
+    /// Checks a plan that is about to be executed.
     fn keep_input(&mut self) {
         let Some(daemon) = &self.world.hosts[&self.id].daemon else { return };
         let missed = daemon.missed.clone();

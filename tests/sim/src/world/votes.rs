@@ -1,4 +1,4 @@
-//! How votes are counted in a run, and what a daemon says about its own before it leaves.
+//! The quorum rules of a run, and a daemon's announcement that it is leaving.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use membership_quorum::{Device, Rules, TieBreaker};
 
 use super::{What, World, ms};
 
-/// How long a partition is quorate before it expects only the votes that it has.
+/// How long a partition must be quorate before its expected votes drop to its actual votes.
 pub(super) const LAST_MEN_WINDOW: Duration = Duration::from_secs(2);
 
-/// The same nodes with a quorum device, which decides between halves.
+/// The same rules with a quorum device, which decides an even split.
 pub(super) fn with_device(rules: Rules) -> Rules {
     let votes: BTreeMap<NodeId, u32> = rules.votes.keys().map(|id| (*id, 1)).collect();
     Rules {
@@ -39,7 +39,7 @@ pub(super) fn has_device(nodes: usize, seed: u64) -> bool {
     nodes.is_multiple_of(2) && seed % 4 == 2
 }
 
-/// Whether nodes that are shut down are not expected.
+/// Whether nodes that are shut down are removed from the expected votes.
 pub(super) fn allows_downscale(nodes: usize, seed: u64) -> bool {
     nodes > 2 && seed.is_multiple_of(9) && !has_device(nodes, seed)
 }
@@ -54,7 +54,7 @@ fn rules_without_device(names: &BTreeMap<NodeId, String>, seed: u64) -> Rules {
     let two_node = names.len() == 2;
     let last_men = !two_node && !allow_downscale && seed % 7 == 3;
     let second = names.keys().nth(1).copied();
-    // The scripts, which use the first seeds, have no node that only votes.
+    // The scripts, which use the first seeds, have no vote-only node.
     let is_special = two_node || last_men || allow_downscale || has_device(names.len(), seed);
     let has_voter = seed / 10 % 8 == 6 && !is_special;
     let voter = names.keys().next_back().copied().filter(|_| has_voter);
@@ -79,8 +79,8 @@ fn rules_without_device(names: &BTreeMap<NodeId, String>, seed: u64) -> Rules {
 }
 
 impl World {
-    /// Has a daemon that ends in good order say farewell, if the others are not to expect its votes.
-    /// Its ring goes on for a moment, until they know. Returns false if it can end at once.
+    /// Announces a clean exit if the other nodes should stop expecting this daemon's votes. Its ring keeps
+    /// running until they have received that. Returns false if the daemon can exit immediately.
     pub(super) fn says_farewell(&mut self, id: NodeId, exit: &Exit) -> bool {
         let now = self.now;
         let has_left = matches!(exit, Exit::Failed { .. });

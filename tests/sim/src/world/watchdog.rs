@@ -7,15 +7,15 @@ use membership_base::NodeId;
 
 use super::{What, World};
 
-/// After what time a watchdog restarts its host.
+/// The watchdog timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long after it was cut off a node is certain to have restarted, as the daemon calculates it.
+/// The time after which an isolated node is guaranteed to have rebooted, as the daemon calculates it.
 pub(super) const WITHIN: Duration = Duration::from_secs(15);
-/// How often the daemon feeds it.
+/// The interval at which the daemon feeds the watchdog.
 const ROUND: Duration = Duration::from_secs(1);
-/// What recovery may take longer with watchdogs alone.
+/// Additional recovery time allowed with watchdog-only fencing.
 pub(super) const SLOWER: Duration = Duration::from_secs(120);
-/// The fence devices fail so often.
+/// The failure rate of the fence devices.
 pub(super) const DEVICES_FAIL_PER_MILLE: u64 = 700;
 
 impl World {

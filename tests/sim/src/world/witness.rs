@@ -13,21 +13,21 @@ use membership_quorum::{Control, Rules};
 use super::ring::Ring;
 use super::{What, World, ms};
 
-/// How long a vote is valid without a sign of life.
+/// How long a vote stays valid without a heartbeat.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// How long members take to agree that they do not have the vote.
 const NOTICE: Duration = Duration::from_millis(300);
-/// How long a node that was paused may take to notice that the others went on without it.
+/// How long a paused node may take to detect that it was excluded.
 const AWAKE: Duration = Duration::from_millis(500);
 
 /// The first byte of control messages; others begin with a version of the protocol.
 const CONTROL: u8 = 255;
 
-/// Data on its way; `None` is the end of the connection.
+/// Data in flight; `None` closes the connection.
 type Data = VecDeque<Option<Vec<u8>>>;
 
-/// What happens on the way to the witness.
+/// An event of the witness or its connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// A node connects.
@@ -50,13 +50,13 @@ struct Connection {
 /// The witness and the connections to it.
 #[derive(Default)]
 pub(super) struct Witness {
-    /// `None` while it is down.
+    /// `None` while the witness is down.
     server: Option<Server>,
     connections: BTreeMap<ConnectionId, Connection>,
     count: u64,
 }
 
-/// A node's side, if the cluster has a quorum device.
+/// A node's witness client, if the cluster has a quorum device.
 pub(super) fn client_of(me: NodeId, rules: &Rules) -> Option<Client> {
     rules.device?;
     Some(Client::new(client::Settings {
@@ -73,7 +73,7 @@ pub(super) fn client_of(me: NodeId, rules: &Rules) -> Option<Client> {
     }))
 }
 
-/// Reads a control message of the vote counters.
+/// Parses a control message of the vote counters.
 pub(super) fn control_of(bytes: &[u8]) -> Option<Control> {
     Control::decode(bytes.strip_prefix(&[CONTROL])?)
 }
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// Its connections end, and it forgets everything.
+    /// Stops the witness, which closes its connections and discards its state.
     pub(super) fn stop_witness(&mut self) {
         self.witness.server = None;
         for id in self.witness.connections.keys().copied().collect::<Vec<_>>() {
@@ -117,7 +117,7 @@ impl World {
         }
     }
 
-    /// A daemon that ends closes its connection, unless its host loses the power.
+    /// A daemon that exits closes its connection, unless its host loses power.
     pub(super) fn hang_up(&mut self, id: NodeId) {
         if let Some(incarnation) = self.hosts[&id].daemon.as_ref().map(|daemon| daemon.incarnation)
         {
@@ -133,7 +133,7 @@ impl World {
         }
     }
 
-    /// Whether a node that does not reach the witness claims its vote.
+    /// Whether a node that cannot reach the witness still claims its vote.
     fn votes_linger(&self) -> bool {
         self.rules.device.is_some_and(|device| device.may_linger)
     }
@@ -192,8 +192,8 @@ impl World {
         }
     }
 
-    /// Even where a minority may be quorate, at most one partition is, except for a moment until nodes
-    /// have noticed that they are alone. Votes that linger are an exception, as is `two_node`.
+    /// Checks that at most one partition is quorate, even where a minority may be, except briefly until nodes
+    /// detect their isolation. Lingering votes and `two_node` are exempt.
     pub(super) fn check_partitions(&mut self) {
         let Rules { device, last_man_standing, allow_downscale, .. } = &self.rules;
         let may_be_few = device.is_some() || last_man_standing.is_some() || *allow_downscale;
@@ -208,7 +208,7 @@ impl World {
             let reached = |other: &&super::Host| !self.faults.are_apart(host.id, other.id);
             let settled =
                 self.now > ring.installed + NOTICE && self.now > host.paused_until + AWAKE;
-            // Without a ring, nothing can be ordered.
+            // Without a ring, no messages can be ordered.
             settled
                 && !ring.gathering
                 && others.filter(reached).all(|other| members.contains(&other.id))
@@ -261,7 +261,7 @@ impl World {
 
     fn arrive_at_witness(&mut self, id: ConnectionId) {
         let Some(connection) = self.witness.connections.get_mut(&id) else { return };
-        // What is lost is sent again once the path works.
+        // Lost data is retransmitted once the path works.
         if self.faults.witness_cut.contains(&connection.node) {
             return self.after(200, 400, What::Witness(Step::ToWitness(id)));
         }
