@@ -42,7 +42,7 @@ pub(crate) struct ArpSocket {
 }
 
 impl ArpSocket {
-    /// Opens one on the host of the clients.
+    /// Opens a socket on the client host.
     pub(crate) fn of_client(hosts: &Hosts) -> anyhow::Result<Self> {
         let (mac, ip) = (hosts.mac(CLIENT)?, hosts.address(CLIENT)?);
         let open = || -> anyhow::Result<ArpSocket> {
@@ -59,7 +59,7 @@ impl ArpSocket {
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: the descriptor was just made and belongs to nobody else.
+        // SAFETY: the descriptor was just created and has no other owner.
         let fd = unsafe { OwnedFd::from_raw_fd(fd) };
         // SAFETY: all zeros is a valid value of this plain structure.
         let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };

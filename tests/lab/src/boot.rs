@@ -1,11 +1,11 @@
 //! The command `await-recovery`, which hosts run before they start their daemon.
 //!
-//! A real host takes longer to boot than the cluster takes to recover from its loss. A host of the lab
-//! boots at once, so it could rejoin before its fence is confirmed and get its resources back.
+//! A real host takes longer to boot than the cluster takes to recover from its loss. A lab host boots
+//! instantly, so it could rejoin before its fence is confirmed and get its resources back.
 //!
-//! After a power cycle, `await-recovery` returns once the quorate partition has noticed the loss. If
-//! the BMC switched the host on, it also waits until the fence has ended and the DC is idle. It returns
-//! at once on the first boot, and if no other node has quorum.
+//! After a power cycle, `await-recovery` returns once the quorate partition has detected the loss. If the BMC
+//! powered the host on, it also waits until the fence has completed and the DC is idle. It returns
+//! immediately on the first boot, and if no other node has quorum.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -26,11 +26,11 @@ request="@REQUESTS@/$(uname -n)"
 while [ -e "$request" ]; do sleep 0.02; done
 "#;
 const POLL: Duration = Duration::from_millis(20);
-/// The timeout for one answer: a daemon may be frozen.
+/// Timeout for one reply, because a daemon may be frozen.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// The limit for the wait until the DC is idle: a test may block an operation until the host is back.
+/// Timeout for the DC to become idle, because a test may block an operation until the host is back.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// The limit for the whole wait.
+/// Overall timeout.
 const WAIT_MAX: Duration = Duration::from_secs(45);
 
 /// Installs the command in `tools`, and returns the directory for its requests.
@@ -42,12 +42,12 @@ pub(crate) fn install(lab: &Path, tools: &Path) -> std::io::Result<PathBuf> {
     Ok(requests)
 }
 
-/// The socket of the daemon on a host that is on.
+/// The daemon's socket on a running host.
 pub(crate) fn socket(hosts: &Hosts, host: &str) -> Option<PathBuf> {
     Some(hosts.root(host).ok()?.join("run/systole/systole.sock"))
 }
 
-/// The thread that answers the requests, until this is dropped.
+/// The thread that serves the requests. Stops on drop.
 pub(crate) struct BootGate(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl BootGate {
@@ -104,7 +104,7 @@ fn may_boot(hosts: &Hosts, nodes: &[String], host: &str) -> bool {
     answers.recv_timeout(ANSWER_TIME).unwrap_or_else(|why| why == RecvTimeoutError::Disconnected)
 }
 
-/// What one daemon knows; `None` if it does not run or has no quorum.
+/// One daemon's view of the recovery; `None` if it is not running or has no quorum.
 fn has_recovered(socket: &Path, host: &str, is_fenced: bool, needs_idle: bool) -> Option<bool> {
     let mut client = Client::connect_to(socket).ok()?;
     let Response::Info(info) = client.ask(&Request::Info).ok()? else { return None };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{Lab, LabBuilder};
 
-/// Folders of a cluster node that survive a power cycle.
+/// Directories of a cluster node that survive a power cycle.
 const FOLDERS: &[&str] = &[
     "/etc/corosync",
     "/etc/pacemaker",
@@ -14,11 +14,10 @@ const FOLDERS: &[&str] = &[
     AGENTS,
 ];
 
-/// Where the native agents are installed.
+/// The directory of the native agents.
 const AGENTS: &str = "/usr/lib/ocf/resource.d/systole";
 
-/// A command for a node, before its daemon starts: adds a link in the network of the BMCs, for up to
-/// nine nodes.
+/// A command to run on a node before its daemon starts: adds a link on the BMC network, for up to nine nodes.
 pub const ADD_SECOND_LINK: &str = r"sed -i '/ring1_addr/d; s/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' /etc/corosync/corosync.conf";
 
 /// The `systole` binary: `SYSTOLE_BIN`, or the one built next to the running test.
@@ -84,12 +83,12 @@ impl Lab {
         Self::cluster_with(name, count, "")
     }
 
-    /// The same with additional lines in the `totem` section of `corosync.conf`.
+    /// Like `cluster`, with additional lines in the `totem` section of `corosync.conf`.
     pub fn cluster_with(name: &str, count: usize, totem: &str) -> LabBuilder {
         Self::cluster_of(name, count, totem, &systole())
     }
 
-    /// The same with another program, which is at this path on the hosts.
+    /// Like `cluster_with`, with another program at this path on the hosts.
     pub fn cluster_of(name: &str, count: usize, totem: &str, program: &Path) -> LabBuilder {
         let mut builder = Self::builder(name, count)
             .command([program.as_os_str().to_owned(), "daemon".into()])

@@ -10,16 +10,16 @@ use serde_json::Value;
 
 use crate::{Bmc, Cluster, Lab, LabBuilder, PATIENCE, Writers};
 
-/// Runs the daemon and restarts it after a crash, like its unit. A host stays out of the cluster while it has the file
-/// `hold`, or has yet to join.
+/// Runs the daemon and restarts it after a crash, like its unit. A host stays out of the cluster while the
+/// file `hold` exists, or until it has been added.
 const BOOT: &str = "chown postgres: /var/lib/postgresql; await-recovery
 while [ -e /etc/corosync/hold ] || { [ $(hostname) = \"$SPARE\" ] && [ ! -e /run/joined ]; }; do sleep 0.1; done
 while systole daemon; [ $? = 137 ]; do :; done
 exec sleep infinity";
 
-/// The cluster and its writing clients. Its methods panic with the logs if something takes too long.
+/// The cluster and its writing clients. Methods panic with the logs on timeout.
 pub struct Database {
-    // They are dropped before the hosts.
+    // Dropped before the hosts.
     writers: Option<Writers>,
     cluster: Cluster,
 }
@@ -55,7 +55,7 @@ impl Database {
         Ok(Database { writers: None, cluster })
     }
 
-    /// The same with the database and its writers. `more` are further words for `database create`.
+    /// A cluster with the database and its writers. `more` are additional arguments for `database create`.
     pub fn start(lab: LabBuilder, more: &str) -> anyhow::Result<Database> {
         let mut database = Database::without_database(lab)?;
         let (address, hba) = (Database::ADDRESS, Database::HBA);
@@ -72,7 +72,6 @@ impl Database {
         Ok(())
     }
 
-    /// The writers.
     pub fn writers(&self) -> &Writers {
         self.writers.as_ref().expect("the writers were started")
     }
@@ -90,7 +89,7 @@ impl Database {
         Ok(output.stdout)
     }
 
-    /// The same, and panics if it fails.
+    /// Like `run`, but panics on failure.
     #[track_caller]
     pub fn must_sh(&self, node: &str, script: &str) -> String {
         self.run(node, script).unwrap_or_else(|error| panic!("{error}\n{}", self.logs()))
@@ -110,7 +109,7 @@ impl Database {
         Ok(output.stdout.trim().to_owned())
     }
 
-    /// The same, and panics if it fails.
+    /// Like `sql`, but panics on failure.
     #[track_caller]
     pub fn must_sql(&self, node: &str, sql: &str) -> String {
         self.sql(node, sql).unwrap_or_else(|error| panic!("{error}\n{}", self.logs()))
@@ -128,7 +127,7 @@ impl Database {
             .unwrap_or_default()
     }
 
-    /// The part of the status about one node.
+    /// One node's entry in the status.
     pub fn instance(&self, node: &str) -> Value {
         let all = self.status()["instances"].as_array().cloned().unwrap_or_default();
         all.into_iter().find(|instance| instance["node"] == node).unwrap_or_default()
@@ -206,7 +205,7 @@ impl Database {
         file.ok().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default()
     }
 
-    /// The status, and the ends of the daemons' and agents' logs.
+    /// The status, and the tails of the daemons' and agents' logs.
     pub fn logs(&self) -> String {
         let of = |node: &String| {
             let log = self.agent_log(node);

@@ -1,4 +1,4 @@
-//! Guests with a kernel of their own (User-Mode Linux), for what this machine's kernel lacks.
+//! Guests with their own kernel (User-Mode Linux), for features that this machine's kernel lacks.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -31,20 +31,20 @@ quorum {
 }
 ";
 
-/// A guest that runs longer is killed. The longest story takes one minute on an idle machine.
+/// A guest that runs longer is killed. The longest test takes one minute on an idle machine.
 const MOST_S: &str = "600";
 
-/// A guest that is running. It ends when it powers off.
+/// A running guest. Its process exits when it powers off.
 pub struct Guest {
     process: Child,
     console: PathBuf,
 }
 
 impl Guest {
-    /// Runs `script` as the first process of a guest.
+    /// Runs `script` as PID 1 of a guest.
     ///
-    /// The guest's file system is that of this machine. `folder=` on its kernel's command line names the
-    /// folder, which also gets the program; `arguments` are added to that line.
+    /// The guest uses this machine's file system. `folder=` on its kernel command line names the directory
+    /// `folder`, into which the program is copied; `arguments` are appended to that line.
     pub fn start(
         script: &str,
         folder: &Path,
@@ -55,9 +55,9 @@ impl Guest {
         let init = folder.join("init");
         fs::write(&init, script)?;
         fs::set_permissions(&init, fs::Permissions::from_mode(0o755))?;
-        // It hangs after a restart if its console is a pipe.
+        // The guest hangs after a reboot if its console is a pipe.
         let console = folder.join("console");
-        // In a PID namespace of its own it leaves no process.
+        // A separate PID namespace ensures that no process is left behind.
         let process = Command::new("timeout")
             .args(["-s", "KILL", MOST_S, "unshare", "-p", "-f", "-m", "--mount-proc"])
             .args(["--kill-child", "linux.uml", "root=/dev/root", "rootfstype=hostfs"])
@@ -72,17 +72,16 @@ impl Guest {
         Ok(Guest { process, console })
     }
 
-    /// Whether it has ended.
     pub fn has_ended(&mut self) -> bool {
         !matches!(self.process.try_wait(), Ok(None))
     }
 
-    /// What it has printed so far.
+    /// The console output so far.
     pub fn told(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.console).unwrap_or_default()).replace('\r', "")
     }
 
-    /// Waits until it has ended, and returns what it has printed.
+    /// Waits for the guest to exit and returns its console output.
     pub fn wait(mut self) -> anyhow::Result<String> {
         let status = self.process.wait()?;
         let told = self.told();

@@ -1,7 +1,8 @@
-//! Clusters whose hosts run kernels of their own (User-Mode Linux), for what this machine's kernel lacks.
+//! Clusters whose hosts run their own kernels (User-Mode Linux), for features that this machine's kernel
+//! lacks.
 //!
-//! Each host's guest has the host's files, its address and its power. Programs on the host cannot reach
-//! those in the guest, so tests pass scripts and their results through files.
+//! Each guest shares its host's files, address and power state. Programs on the host cannot reach programs in
+//! the guest, so tests exchange scripts and results through files.
 
 use std::cell::Cell;
 use std::fs;
@@ -12,11 +13,11 @@ use anyhow::ensure;
 
 use crate::{Cluster, Lab, LabBuilder};
 
-/// The directory for those files.
+/// The directory for the exchanged files.
 const FOLDER: &str = "/var/lib/lab";
 const GUEST: &str = include_str!("../guests/node.sh");
 
-/// The boot script of a host. Its own address goes to the guest, whose `eth1` is in the network of the BMCs.
+/// A host's boot script. It hands the host's address to the guest, whose `eth1` is on the BMC network.
 const BOOT: &str = r#"set -e
 mac=$(ip -brief link show eth0 | awk '{ print $3 }')
 address=$(ip -brief -4 address show eth0 | awk '{ print $3 }')
@@ -46,14 +47,14 @@ done
 
 /// A cluster of guests.
 pub struct Guests {
-    /// Their hosts.
+    /// The guests' hosts.
     pub cluster: Cluster,
     asked: Cell<u32>,
 }
 
 impl Guests {
-    /// Starts them, with these words on the command lines of their kernels, of which `NAME=VALUE` is a
-    /// variable for their programs.
+    /// Starts the guests with these kernel command line arguments. `NAME=VALUE` sets an environment variable
+    /// for their programs.
     pub fn start(name: &str, count: usize, arguments: &str) -> anyhow::Result<Guests> {
         let guests = Guests::build(Lab::cluster(name, count), "", arguments)?;
         guests.cluster.power_on_nodes()?;
@@ -61,8 +62,8 @@ impl Guests {
         Ok(guests)
     }
 
-    /// The same with a given lab, whose hosts stay off. Each guest sources `prepare` before it starts
-    /// its daemon.
+    /// Like `start`, but uses the given lab and leaves its hosts off. Each guest sources `prepare` before it
+    /// starts its daemon.
     pub fn build(lab: LabBuilder, prepare: &str, arguments: &str) -> anyhow::Result<Guests> {
         let lab = lab
             .command(["sh", "-c", BOOT])
@@ -73,14 +74,14 @@ impl Guests {
         Ok(Guests { cluster: Cluster::of(lab.build()?), asked: Cell::new(0) })
     }
 
-    /// One file for each time that a guest has started, in order.
+    /// One file per boot of a guest, in order.
     pub fn lives(&self, node: &str) -> anyhow::Result<Vec<PathBuf>> {
         let folder = self.cluster.disk(node, Path::new(FOLDER))?;
         let file = |number: usize| folder.join(format!("alive.{number}"));
         Ok((1..).map(file).take_while(|file| file.exists()).collect())
     }
 
-    /// Waits until all are members.
+    /// Waits until all guests are members.
     pub fn wait_complete(&self) {
         let all = "systole cluster status --json | grep -c '\"member\": *true'";
         let count = self.cluster.nodes().len().to_string();
@@ -96,7 +97,7 @@ impl Guests {
         self.ask_within(node, script, Duration::from_secs(20))
     }
 
-    /// The same with another timeout. A guest discards what it was asked before it booted.
+    /// Like `ask`, with a custom timeout. A guest discards requests from before its boot.
     pub fn ask_within(
         &self,
         node: &str,

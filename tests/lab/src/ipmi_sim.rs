@@ -24,8 +24,8 @@ use nix::unistd::Pid;
 
 use crate::{BMC_PASSWORD, BMC_USER};
 
-/// Sends a request to the lab. It contains the script's process id, so that a late reply is not
-/// taken for that to the next request.
+/// Sends a request to the lab. The request contains the script's process id, so that a late reply is not
+/// mistaken for the reply to the next one.
 const SCRIPT: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 shift
@@ -114,7 +114,7 @@ impl Simulator {
         &self.host
     }
 
-    /// Logs in until it works.
+    /// Retries logging in until it succeeds.
     pub(crate) fn wait_until_ready(&self, hosts: &Hosts) -> anyhow::Result<()> {
         let config = ClientConfig {
             user: BMC_USER.into(),

@@ -1,10 +1,10 @@
 //! The lab: hosts, faults and clients for end-to-end tests.
 //!
 //! A [`Lab`] is a set of [`cli_hosts::Hosts`] (available through `Deref`) with additions for tests:
-//! OpenIPMI's `ipmi_sim` as BMC, clients that record who responds when, packet loss, and the files
-//! of a cluster.
+//! OpenIPMI's `ipmi_sim` as BMC, clients that record which host responds when, packet loss, and the files of
+//! a cluster.
 //!
-//! Needs root and, depending on what is used, `ipmi_sim` (package openipmi) and `nft` (package
+//! Needs root and, depending on the features used, `ipmi_sim` (package openipmi) and `nft` (package
 //! nftables). A missing tool is an error, never a skipped test.
 
 mod arp;
@@ -79,9 +79,8 @@ pub const BMC_PASSWORD: &str = "secret";
 /// The BMCs of the hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bmc {
-    /// None.
     None,
-    /// The embedded one, with cipher suites 3 and 17.
+    /// The embedded BMC, with cipher suites 3 and 17.
     Embedded,
     /// OpenIPMI's `ipmi_sim`, with cipher suite 3.
     IpmiSim,
@@ -99,13 +98,13 @@ pub struct LabBuilder {
     persistent: Vec<PathBuf>,
     files: Vec<(PathBuf, PathBuf)>,
     bmc: Bmc,
-    /// Links in a folder that comes first in the hosts' PATH: name and target.
+    /// Symlinks in a directory that comes first in the hosts' PATH: name and target.
     tools: Vec<(String, PathBuf)>,
-    /// Files on each host's disk: path, content, and whether everybody may read them.
+    /// Files on each host's disk: path, content, and whether they are world-readable.
     contents: Vec<(PathBuf, Vec<u8>, bool)>,
     /// Links on each host's disk.
     links: Vec<(PathBuf, PathBuf)>,
-    /// Process 1 of the hosts is systemd.
+    /// Whether the hosts run systemd as PID 1.
     systemd: bool,
 }
 
@@ -116,7 +115,7 @@ impl LabBuilder {
         self
     }
 
-    /// Adds a host that is not in `corosync.conf` and has everything else, such as a remote node.
+    /// Adds a host that is set up like a node but not listed in `corosync.conf`, such as a remote node.
     pub fn outsider(mut self, name: &str) -> Self {
         self.outsiders.push(name.to_owned());
         self
@@ -129,7 +128,7 @@ impl LabBuilder {
         self
     }
 
-    /// A folder of each host that survives power cycles.
+    /// Adds a per-host directory that survives power cycles.
     pub fn persistent(mut self, folder: impl Into<PathBuf>) -> Self {
         self.persistent.push(folder.into());
         self
@@ -147,26 +146,26 @@ impl LabBuilder {
         self
     }
 
-    /// Adds a program to the hosts' PATH, where it precedes those of the machine.
+    /// Adds a program to the hosts' PATH, ahead of the machine's programs.
     pub fn tool(mut self, name: &str, program: impl Into<PathBuf>) -> Self {
         self.tools.push((name.to_owned(), program.into()));
         self
     }
 
-    /// Writes a file to each host's disk before it is first powered on. The path must be in a
-    /// persistent folder.
+    /// Writes a file to each host's disk before it is first powered on. The path must be in a persistent
+    /// directory.
     pub fn content(mut self, on_host: impl Into<PathBuf>, content: impl Into<Vec<u8>>) -> Self {
         self.contents.push((on_host.into(), content.into(), true));
         self
     }
 
-    /// The same for a file that only root may read.
+    /// Like `content`, for a file that only root may read.
     pub fn secret(mut self, on_host: impl Into<PathBuf>, content: impl Into<Vec<u8>>) -> Self {
         self.contents.push((on_host.into(), content.into(), false));
         self
     }
 
-    /// Creates a link in a persistent folder of each host.
+    /// Creates a symlink in a persistent directory of each host.
     pub fn link(mut self, on_host: impl Into<PathBuf>, target: impl Into<PathBuf>) -> Self {
         self.links.push((on_host.into(), target.into()));
         self
@@ -263,15 +262,14 @@ impl LabBuilder {
     }
 }
 
-/// Hosts, BMCs and a client, which end when it is dropped. If the test has failed, its folder is
-/// kept.
+/// Hosts, BMCs and a client, which are stopped on drop. If the test failed, the lab's directory is kept.
 pub struct Lab {
     simulators: Vec<Simulator>,
     _gate: BootGate,
     hosts: Arc<Hosts>,
     nodes: Vec<String>,
     folder: Option<tempfile::TempDir>,
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     _groups: Option<systemd::ControlGroups>,
 }
 
@@ -339,7 +337,7 @@ impl Lab {
         String::from_utf8_lossy(&console.unwrap_or_default()).into_owned()
     }
 
-    /// Everything on the consoles of the cluster's hosts, for a test that looks for a line.
+    /// The full console output of the cluster's hosts, for tests that search it.
     pub fn whole_consoles(&self) -> String {
         self.nodes.iter().map(|name| self.console(name)).collect()
     }
@@ -406,13 +404,13 @@ impl Lab {
         )
     }
 
-    /// Drops all packets from `from` to `to` in the cluster's network, but not the other way round.
+    /// Drops all packets from `from` to `to` on the cluster network, but not in the other direction.
     pub fn lose_one_way(&self, from: &str, to: &str) -> anyhow::Result<()> {
         let address = self.address(from)?;
         self.filter(to, &[("input", &format!("iif eth0 ip saddr {address} drop"))])
     }
 
-    /// Ends the loss of packets on a host.
+    /// Removes the packet loss rules of a host.
     pub fn lose_nothing(&self, host: &str) -> anyhow::Result<()> {
         self.sh(host, "nft delete table inet lab").map(drop)
     }
@@ -447,7 +445,7 @@ impl Lab {
         }
     }
 
-    /// Makes a host's `ipmi_sim` acknowledge all commands without carrying them out.
+    /// Makes a host's `ipmi_sim` acknowledge all commands without executing them.
     pub fn make_ipmi_sim_lie(&self, host: &str, lies: bool) -> anyhow::Result<()> {
         match self.simulators.iter().find(|simulator| simulator.host() == host) {
             Some(simulator) => {

@@ -1,4 +1,4 @@
-//! Corosync's client libraries: those of the build under test, and programs that use them.
+//! Corosync's client libraries from the build under test, and programs that use them.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use crate::cluster::systole;
 
 /// A member of a process group.
 const GROUP: &str = include_str!("../programs/group.c");
-/// A program that `libsam` starts again.
+/// A program that `libsam` restarts.
 const GUARDED: &str = include_str!("../programs/guarded.c");
 /// A program that calls the functions of all libraries.
 const CALLS: &str = include_str!("../programs/calls.c");
 const LIBSAM: &str = "libsam.so.4";
 
-/// Links the libraries of the build under test into a folder, for `LD_LIBRARY_PATH`.
+/// Links the libraries of the build under test into a directory, for `LD_LIBRARY_PATH`.
 pub fn client_libraries(to: &Path) -> anyhow::Result<()> {
     let program = systole();
     let profile = program.parent().context("a program in a folder")?;
@@ -32,8 +32,8 @@ pub fn client_libraries(to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds `group`, a program that uses `libcpg`; see the head of its source. It is linked with the libraries in
-/// the folder `to`, where it is put.
+/// Builds `group`, a program that uses `libcpg`; see its header comment. It is linked against the libraries
+/// in the directory `to`, and written there.
 pub fn group_program(to: &Path) -> anyhow::Result<PathBuf> {
     build("group", GROUP, &["libcpg-dev"], &["cpg"], to)
 }
@@ -51,15 +51,15 @@ pub fn calls_program(to: &Path) -> anyhow::Result<PathBuf> {
     build("calls", CALLS, &headers, &["cfg", "cmap", "cpg", "quorum", "votequorum"], to)
 }
 
-/// Builds `guarded`, a program that uses `libsam`, in the same way. `libsam` itself is Debian's, which uses the
-/// libraries in the folder.
+/// Builds `guarded`, a program that uses `libsam`, in the same way. `libsam` itself is Debian's, and uses the
+/// libraries in `to`.
 pub fn guarded_program(to: &Path) -> anyhow::Result<PathBuf> {
     let library = unpacked("libsam4", "usr/lib/x86_64-linux-gnu")?.join(LIBSAM);
     symlink(library, to.join(LIBSAM))?;
     build("guarded", GUARDED, &["libsam-dev"], &[&format!(":{LIBSAM}")], to)
 }
 
-/// A folder of a package that is unpacked for the tests.
+/// A directory of a package that is unpacked for the tests.
 fn unpacked(package: &str, folder: &str) -> anyhow::Result<PathBuf> {
     let path = Path::new(UNPACKED).join(package).join(folder);
     ensure!(
@@ -70,7 +70,8 @@ fn unpacked(package: &str, folder: &str) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Compiles a program with the headers in these Debian packages, and links it with libraries in the folder `to`.
+/// Compiles a program with the headers of these Debian packages, and links it against libraries in the
+/// directory `to`.
 fn build(
     name: &str,
     source: &str,
@@ -86,7 +87,7 @@ fn build(
         build.arg("-I").arg(unpacked(package, "usr/include")?);
     }
     build.arg("-L").arg(to).args(libraries.iter().map(|name| format!("-l{name}")));
-    // They may need others there.
+    // The libraries may depend on others in that directory.
     build.arg(format!("-Wl,-rpath-link,{}", to.display()));
     let done = build.output().context("cannot run cc")?;
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));

@@ -1,6 +1,6 @@
-//! The commands of the manual, as tests run them.
+//! Extracts the manual's commands so that tests can run them.
 
-/// A block of commands on a page, for the hosts and the network of the lab.
+/// A page's block of commands, adapted to the lab's hosts and network.
 ///
 /// # Panics
 /// If the page has no such block.
@@ -28,7 +28,7 @@ pub fn section<'a>(page: &'a str, heading: &str) -> &'a str {
     found.unwrap_or_else(|| panic!("the page has no heading '{heading}'"))
 }
 
-/// Commands without those that install packages and disable their units, for hosts without systemd.
+/// Removes the commands that install packages and disable their units, for hosts without systemd.
 pub fn without_packages(commands: &str) -> String {
     let is_done = |line: &str| line.starts_with("apt ") || line.starts_with("systemctl ");
     commands.lines().filter(|line| !is_done(line)).flat_map(|line| [line, "\n"]).collect()

@@ -18,9 +18,9 @@ use serde_json::Value;
 
 use crate::{ArpWatch, BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab, LabBuilder, Tenure, boot};
 
-/// The time limit for everything: long enough for a busy machine.
+/// The default timeout, long enough for a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(120);
-/// The interval for polling with an operator's tool, at first.
+/// The initial interval for polling with an operator's tool.
 const LOOK: Duration = Duration::from_millis(50);
 /// After this time without a reply an address has no owner.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub struct Fencing {
     pub target: String,
     /// `pending`, `done` or `failed`.
     pub state: String,
-    /// Why it failed.
+    /// The reason for a failure.
     pub reason: String,
 }
 
@@ -59,19 +59,19 @@ impl Cluster {
         Self::start_lab(lab.expect("a lab (root, openipmi)"))
     }
 
-    /// The lab of [`Cluster::start`], to be built. A fenced host starts its daemon only after the others
-    /// have recovered (`await-recovery`): otherwise it might get its resources back.
+    /// The lab builder of [`Cluster::start`]. A fenced host starts its daemon only after the others have
+    /// recovered (`await-recovery`); otherwise it might get its resources back.
     pub fn lab(name: &str, count: usize) -> LabBuilder {
         let boot = "await-recovery; exec systole daemon";
         Lab::cluster(name, count).command(["sh", "-c", boot]).bmc(Bmc::IpmiSim)
     }
 
-    /// A cluster of which the test starts the nodes itself.
+    /// A cluster whose nodes the test starts itself.
     pub fn of(lab: Lab) -> Self {
         Self { lab }
     }
 
-    /// The same with a given lab.
+    /// Like `start`, with a given lab.
     pub fn start_lab(lab: Lab) -> Self {
         let cluster = Self { lab };
         cluster.power_on_nodes().expect("hosts that can be switched on");
@@ -98,14 +98,14 @@ impl Cluster {
         })
     }
 
-    /// Kills the daemon of a node. Its name would not do to find it: a process that is about to become an
-    /// agent has the same.
+    /// Kills a node's daemon. Matching by name would also hit forked children that have not executed their
+    /// agent yet.
     #[track_caller]
     pub fn kill_daemon(&self, node: &str) {
         self.sh(node, "kill -KILL $(cat /run/systole/systole.lock)").expect("the daemon runs");
     }
 
-    /// Starts a daemon on a node once the former one has ended, as systemd does. A daemon keeps its locks
+    /// Starts a daemon on a node once the previous one has exited, as systemd does. A daemon holds its locks
     /// for a while after it has left the ring.
     #[track_caller]
     pub fn start_daemon(&self, node: &str) {
@@ -114,13 +114,13 @@ impl Cluster {
         self.spawn(node, &["sh", "-c", start]).expect("the host is on");
     }
 
-    /// Waits until the DC has seen all earlier changes and has nothing to do.
+    /// Waits until the DC has processed all earlier changes and is idle.
     #[track_caller]
     pub fn settle(&self) {
         self.settle_on(&self.nodes().iter().map(String::as_str).collect::<Vec<_>>());
     }
 
-    /// The same if only these nodes are in the cluster.
+    /// Like `settle`, when only these nodes are in the cluster.
     #[track_caller]
     pub fn settle_on(&self, nodes: &[&str]) {
         let connect = |node: &&str| Client::connect_to(&boot::socket(self, node)?).ok();
@@ -135,7 +135,7 @@ impl Cluster {
         });
     }
 
-    /// For clusters with a member of a release that has no barrier.
+    /// Fallback for clusters with a member whose release lacks the barrier.
     fn dc_reports_idle(&self, nodes: &[&str]) -> bool {
         let seen = nodes.iter().find_map(|node| self.json(node, "cluster status").ok());
         let dc = seen.as_ref().and_then(|seen| seen["dc"].as_str());
@@ -151,13 +151,13 @@ impl Cluster {
         });
     }
 
-    /// Waits until `condition` holds. Panics with consoles and status if that takes too long.
+    /// Waits until `condition` holds. Panics with the consoles and status on timeout.
     #[track_caller]
     pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) -> Duration {
         self.wait_for(PATIENCE, what, condition)
     }
 
-    /// The same with another time limit.
+    /// Like `wait`, with a custom timeout.
     #[track_caller]
     pub fn wait_for(
         &self,
@@ -173,13 +173,13 @@ impl Cluster {
                 self.keep_cib();
                 panic!("not within {patience:?}: {what}\n{}\n{status}", self.consoles());
             }
-            // Each look costs processor time, which others need.
+            // Back off, because polling takes CPU time from the daemons.
             std::thread::sleep((began.elapsed() / 10).clamp(LOOK, 10 * LOOK));
         }
         began.elapsed()
     }
 
-    /// Stores each node's CIB beside its console, to analyse a failure.
+    /// Saves each node's CIB next to its console log, for failure analysis.
     fn keep_cib(&self) {
         for node in self.nodes() {
             if let (Ok(cib), Ok(folder)) = (self.ok(node, "cib show"), self.folder(node)) {
@@ -203,12 +203,12 @@ impl Cluster {
         }
     }
 
-    /// Runs `systole` on a node with arguments separated by blanks; an error if it fails.
+    /// Runs `systole` on a node with space-separated arguments; an error if it fails.
     pub fn ok(&self, node: &str, words: &str) -> anyhow::Result<String> {
         self.ok_words(node, &words.split_whitespace().collect::<Vec<_>>())
     }
 
-    /// The same with arguments that may contain blanks.
+    /// Like `ok`, for arguments that may contain spaces.
     pub fn ok_words(&self, node: &str, words: &[&str]) -> anyhow::Result<String> {
         let command: Vec<&str> = ["systole"].iter().chain(words).copied().collect();
         let output = self.exec(node, &command, PATIENCE)?;
@@ -276,12 +276,12 @@ impl Cluster {
         );
     }
 
-    /// Creates an address that does not move without need.
+    /// Creates a sticky virtual IP address.
     pub fn make_vip(&self, id: &str, ip: Ipv4Addr, more: &str) {
         self.make_vip_with("ocf:systole:vip", id, ip, more);
     }
 
-    /// The same with another agent that has the same parameters.
+    /// Like `make_vip`, with another agent that has the same parameters.
     pub fn make_vip_with(&self, agent: &str, id: &str, ip: Ipv4Addr, more: &str) {
         self.must(
             &self.nodes()[0],
@@ -297,8 +297,8 @@ impl Cluster {
         self.arp_watch(ip, STEP).expect("a packet socket on the client")
     }
 
-    /// The links on which a node hears others: number, address of the other node, and whether it
-    /// carries messages. Empty if the node does not respond.
+    /// The links on which a node receives from its peers: number, peer address, and whether the link carries
+    /// messages. Empty if the node does not respond.
     pub fn links(&self, node: &str) -> BTreeSet<(u64, String, bool)> {
         let seen = self.json(node, "membership").unwrap_or_default();
         let peers = seen["health"]["peers"].as_array().cloned().unwrap_or_default();
@@ -311,7 +311,7 @@ impl Cluster {
         .collect()
     }
 
-    /// Whether a node hears all others on a link.
+    /// Whether a node receives from all its peers on a link.
     pub fn link_works(&self, node: &str, number: u64) -> bool {
         self.links(node).iter().filter(|link| link.0 == number).count() == self.nodes().len() - 1
     }
@@ -351,7 +351,7 @@ impl Cluster {
             after.first - since,
             after.first - before.last
         );
-        // The fencing history has it, on every node.
+        // The fence is in every node's fencing history.
         let last = self.fencing_of(&new, old).pop().expect("an entry in the fencing history");
         assert_eq!(last.state, "done", "{last:?}");
         new
@@ -406,12 +406,12 @@ impl Cluster {
         self.drop_from_others(node, &["input", "output"]);
     }
 
-    /// The same, but the others still hear the node.
+    /// Drops the packets that the node receives from other nodes, but not the ones that it sends.
     pub fn deafen(&self, node: &str) {
         self.drop_from_others(node, &["input"]);
     }
 
-    /// The same, but the node still hears the others.
+    /// Drops the packets that the node sends to other nodes, but not the ones that it receives.
     pub fn mute(&self, node: &str) {
         self.drop_from_others(node, &["output"]);
     }
@@ -447,7 +447,7 @@ impl Cluster {
         });
     }
 
-    /// Records from the client who responds to HTTP on an address.
+    /// Records, from the client, which host responds to HTTP on an address.
     pub fn watch_http(&self, to: SocketAddr) -> HttpWatch {
         HttpWatch::start(self, to).expect("the client's network")
     }
@@ -458,11 +458,11 @@ impl Cluster {
 pub struct Answers {
     /// The host's name.
     pub by: String,
-    /// When the first request was sent.
+    /// Send time of the first request.
     pub first: Instant,
-    /// When the last request was sent.
+    /// Send time of the last request.
     last_asked: Instant,
-    /// When the last response arrived.
+    /// Arrival time of the last response.
     pub last: Instant,
     /// The longest time between two responses.
     pub gap: Duration,
@@ -499,12 +499,12 @@ impl HttpWatch {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Who responded when, in order.
+    /// The responding hosts and their periods, in order.
     pub fn answers(&self) -> Vec<Answers> {
         self.shared.1.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Who responded to a request that was sent after `since`.
+    /// The host that responded to a request sent after `since`.
     pub fn answered_after(&self, since: Instant) -> Option<String> {
         self.answers().pop().filter(|answers| answers.last_asked > since).map(|answers| answers.by)
     }

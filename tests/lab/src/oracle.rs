@@ -20,13 +20,13 @@ pub enum Daemons {
     Systole,
 }
 
-/// A cluster with the recording agents, which plays one scenario after the other.
+/// A cluster with the recording agents, which runs scenarios sequentially.
 pub struct Recorded {
     daemons: Daemons,
     cluster: Cluster,
     /// The agents' `$ORACLE`, which all hosts share.
     directory: tempfile::TempDir,
-    /// How much of the agents' log and of the power log has been read.
+    /// The read positions in the agents' log and in the power log.
     log_read: u64,
     power_read: usize,
     /// Nodes without daemons.
@@ -76,13 +76,13 @@ impl Recorded {
         NODES.iter().try_for_each(|node| self.cluster.sh(node, &install).map(drop))
     }
 
-    /// Plays a scenario, removes its traces, and returns its transcript.
+    /// Runs a scenario, cleans up after it, and returns its transcript.
     pub fn play(&mut self, scenario: &Scenario) -> String {
         self.pass(Duration::ZERO);
         self.fenced();
         let transcript = tests_oracle::play(scenario, self);
         NODES.iter().for_each(|node| self.remove_files(node, ".fault."));
-        // Without its `on-fail=block`, a failed stop would have the node fenced.
+        // Without its `on-fail=block`, a failed stop would get the node fenced.
         self.must("crm_resource --cleanup");
         self.wait_idle();
         self.perform(&Action::Delete(scenario.traces()));
@@ -131,7 +131,7 @@ impl Recorded {
         self.run(status).is_ok_and(|text| text.contains("S_IDLE"))
     }
 
-    /// Signals the daemons one after the other, each once the one before has ended.
+    /// Signals the daemons in turn, waiting for each to exit.
     fn end_daemons(&mut self, node: &str, signal: Signal) {
         let programs: &[&str] = match (self.daemons, signal) {
             (Daemons::Pacemaker, Signal::SIGTERM) => &["pacemakerd", "corosync -f"],
@@ -140,7 +140,7 @@ impl Recorded {
         };
         self.down.push(node.to_owned());
         if signal == Signal::SIGKILL {
-            // Otherwise the first daemon's end would be reported by the others.
+            // Otherwise the other daemons would report the first one's exit.
             programs.iter().for_each(|name| _ = self.cluster.signal(node, name, Signal::SIGSTOP));
         }
         for program in programs {
@@ -153,7 +153,7 @@ impl Recorded {
         }
     }
 
-    /// Removes the agents' files of a node that have `part` in their names.
+    /// Removes a node's agent files whose names contain `part`.
     fn remove_files(&self, node: &str, part: &str) {
         let files = fs::read_dir(self.directory.path().join(node)).expect("the node's directory");
         let files =
@@ -166,7 +166,7 @@ impl Recorded {
         self.directory.path().join(node).join(name)
     }
 
-    /// Runs the stack's own tools on the last node: scenarios take down others.
+    /// Runs the stack's own tools on the last node, because scenarios take down the others.
     fn run(&self, line: &str) -> anyhow::Result<String> {
         let node = NODES[NODES.len() - 1];
         match self.daemons {

@@ -9,12 +9,12 @@ use nix::sys::signal::Signal;
 use crate::cluster::systole;
 use crate::{Cluster, LabBuilder, UNPACKED};
 
-/// Where Pacemaker looks for its own programs.
+/// The directory in which Pacemaker looks for its own programs.
 const PROGRAMS: &str = "/usr/lib/pacemaker";
-/// Where it looks for fence agents.
+/// The path at which Pacemaker looks for the fence agent.
 const FENCE_AGENT: &str = "/usr/sbin/fence_systole_ipmi";
 
-/// A shell becomes one on a host where the packages are installed.
+/// Sets up a shell's environment as if the packages were installed.
 const INSTALL: &str = r#"
 LD_LIBRARY_PATH=$(echo $UNPACKED/lib*/usr/lib/*-linux-gnu | tr ' ' :)
 PCMK_schema_directory=$UNPACKED/pacemaker-common/usr/share/pacemaker
@@ -23,7 +23,7 @@ PATH=$HA_SBIN_DIR:$UNPACKED/pacemaker/usr/sbin:/usr/sbin:/usr/bin:/sbin:/bin
 export LD_LIBRARY_PATH PCMK_schema_directory HA_SBIN_DIR PATH
 "#;
 
-/// What the package's installation and its service do.
+/// Emulates the package's installation scripts and its service.
 const START: &str = r#"
 exec >>/proc/1/fd/1 2>&1
 [ -e /usr/lib/pacemaker/pacemaker-based ] ||
@@ -64,13 +64,13 @@ impl Cluster {
         });
     }
 
-    /// Starts them on one node, and returns at once.
+    /// Starts Corosync and Pacemaker on one node without waiting.
     pub fn start_pacemaker_on(&self, node: &str) {
         let script = format!("{INSTALL}{START}");
         self.spawn(node, &["sh", "-c", &script]).expect("a node that is on");
     }
 
-    /// Stops them, as their services do.
+    /// Stops Corosync and Pacemaker, as their services do.
     pub fn stop_pacemaker(&self) {
         for program in ["pacemakerd", "corosync -f"] {
             for node in self.nodes() {
@@ -80,7 +80,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a program runs on none of the nodes.
+    /// Waits until a program has exited on all nodes.
     pub fn wait_ended(&self, program: &str) {
         let runs = |node: &String| {
             let all = self.processes(node).unwrap_or_default();

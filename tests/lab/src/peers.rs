@@ -1,8 +1,8 @@
 //! Hosts with the unmodified packages of `crm` and `pcs`, and of `sbd`, which both call.
 //!
-//! The packages depend on Pacemaker's tools, which this program replaces. So they are not installed
-//! but unpacked in a folder, which each host mounts over its `/usr`, with links for the tools and
-//! the schemas that `crm` reads.
+//! The packages depend on Pacemaker's tools, which Systole replaces. So they are unpacked instead of
+//! installed, in a directory that each host mounts over its `/usr`, with symlinks for the tools and the
+//! schemas that `crm` reads.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use crate::LabBuilder;
 use crate::cluster::systole;
 
-/// Where `cargo xtask` unpacks the packages, each in a folder with its name.
+/// The directory in which `cargo xtask` unpacks the packages, one subdirectory each.
 pub const UNPACKED: &str = "/var/cache/systole-tests";
 const PACKAGES: [&str; 3] = ["crmsh", "pcs", "sbd"];
 /// The packages with Pacemaker's libraries, which `sbd` needs.
@@ -26,16 +26,16 @@ const LIBRARIES: [&str; 7] = [
     "libstonithd26",
 ];
 
-/// Where the libraries are, as for `LD_LIBRARY_PATH`.
+/// The library directories, in the format of `LD_LIBRARY_PATH`.
 pub fn libraries() -> String {
     LIBRARIES.map(|name| format!("{UNPACKED}/{name}/usr/lib/x86_64-linux-gnu")).join(":")
 }
 
-/// Folders of the programs outside of `/usr`.
+/// The programs' directories outside `/usr`.
 const FOLDERS: &[&str] =
     &["/etc/crm", "/usr/lib/pacemaker", "/var/lib/pcsd", "/var/log/crmsh", "/var/log/pcsd"];
 
-/// What a host runs before the daemon.
+/// The script that a host runs before the daemon.
 const BOOT: &str = r#"set -e
 own=/run/peers
 mkdir -p $own/usr/sbin $own/usr/share/pacemaker $own/usr/lib/python3 "$HOME"
@@ -59,7 +59,7 @@ exec systole daemon
 "#;
 
 impl LabBuilder {
-    /// Installs `crm` and `pcs` on the hosts, with a daemon that they take for Pacemaker.
+    /// Installs `crm` and `pcs` on the hosts, with a daemon that they detect as Pacemaker.
     pub fn peers(self) -> anyhow::Result<Self> {
         let packages = [&PACKAGES[..], &LIBRARIES].concat();
         for package in &packages {
@@ -70,7 +70,7 @@ impl LabBuilder {
                 folder.display()
             );
         }
-        // As their installation does. Otherwise each start of `crm` and `pcs` compiles them again.
+        // Precompile, as their installation does. Otherwise `crm` and `pcs` are compiled at each start.
         let sources = ["crmsh", "pcs"].map(|name| format!("{UNPACKED}/{name}/usr/lib/python3"));
         let mut compile = Command::new("/usr/bin/python3");
         let compiled = compile.args(["-m", "compileall", "-q"]).args(sources).status();

@@ -1,4 +1,4 @@
-//! Hosts that run containers with Podman, each with images and containers of its own.
+//! Hosts that run containers with Podman, each with its own images and containers.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::LabBuilder;
 
-/// Where each host stores images and containers.
+/// Each host's directory for images and containers.
 pub const CONTAINERS: &str = "/var/lib/containers";
 
 /// For hosts without systemd and without the right to raise limits.
@@ -15,10 +15,10 @@ const SETTINGS: &str = "[containers]\n\
     [engine]\ncgroup_manager = \"cgroupfs\"\nevents_logger = \"file\"\nruntime = \"runc\"\n";
 
 impl LabBuilder {
-    /// Lets the hosts run containers. The `folder` on this machine gets a script that calls Podman for them.
+    /// Lets the hosts run containers. Writes their Podman wrapper script to `folder` on this machine.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the script cannot be written.
     pub fn podman(self, folder: &Path) -> anyhow::Result<LabBuilder> {
         let wrapper = folder.join("podman");
         let script = format!(

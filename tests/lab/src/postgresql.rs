@@ -14,7 +14,6 @@ use crate::{Bmc, CLIENT, Lab, LabBuilder, commands, section, without_packages};
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The agent checks all locations a few times before it allows a promotion.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Where PostgreSQL's programs are.
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 const HOME: &str = "/var/lib/postgresql";
 const DATA: &str = "/var/lib/postgresql/data";
@@ -32,10 +31,8 @@ fn wall_ms() -> u64 {
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A cluster of three with the database. Its methods panic with consoles if something takes too
-/// long.
+/// A three-node cluster with the database. Methods panic with the consoles on timeout.
 pub struct Postgresql {
-    /// The cluster.
     pub cluster: Cluster,
     /// The log of the client's inserts.
     file: PathBuf,
@@ -45,9 +42,8 @@ pub struct Postgresql {
 /// An insert that the database acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Insert {
-    /// Its number.
     pub number: u32,
-    /// When the acknowledgement arrived, in milliseconds since the epoch.
+    /// Arrival time of the acknowledgement, in milliseconds since the epoch.
     pub at_ms: u64,
 }
 
@@ -60,7 +56,7 @@ pub struct Failover {
     pub new: String,
     /// The time from the power cut to the next acknowledged insert.
     pub took: Duration,
-    /// When the power was off, in milliseconds since the epoch.
+    /// Time of the power cut, in milliseconds since the epoch.
     pub off_ms: u64,
 }
 
@@ -82,7 +78,7 @@ impl Postgresql {
         su postgres -c '{PROGRAMS}/pg_ctl -D {DATA} -w -m fast stop'"
         );
         cluster.sh(node, &script)?;
-        // The others start with copies of the directory, which is complete after a shutdown.
+        // The other nodes start with copies of the directory, which is consistent after a shutdown.
         let from = cluster.disk(node, Path::new(HOME))?;
         for node in &cluster.nodes()[1..] {
             let to = cluster.disk(node, Path::new(HOME))?;
@@ -92,11 +88,11 @@ impl Postgresql {
         Ok(())
     }
 
-    /// Configures the database as a promotable clone, and the address on the promoted instance. `create` is
-    /// the command for the primitive, if it is not the one with the agent `pgsql`.
+    /// Configures the database as a promotable clone, and the address on the promoted instance. `create`
+    /// overrides the command for the primitive, which uses the agent `pgsql` by default.
     pub fn configure(cluster: &Cluster, create: Option<String>) -> anyhow::Result<()> {
         const DEFINE: &str = "3. Define the resource";
-        // A standby that tries for long to reach a primary without power returns late.
+        // Without a connect timeout, a standby is slow to give up on a powered-off primary.
         let impatient = "rep_mode=sync primary_conninfo_opt=connect_timeout=1";
         let create = create.unwrap_or_else(|| block(DEFINE, 1).replace("rep_mode=sync", impatient));
         let (begin, end) = (block(DEFINE, 0), block("4. Add the address and start", 0));
@@ -110,7 +106,7 @@ impl Postgresql {
         Self::start_lab(lab.bmc(Bmc::IpmiSim))
     }
 
-    /// The same with a given lab of three hosts.
+    /// Like `start`, with a given lab of three hosts.
     pub fn start_lab(lab: LabBuilder) -> anyhow::Result<Self> {
         let lab =
             lab.persistent(HOME).env("HA_LOGFILE", "/var/log/pacemaker/agents.log").build()?;
@@ -174,8 +170,7 @@ impl Postgresql {
         self.cluster.nodes().iter().find(|node| self.status_of(node) == "PRI").map(String::as_str)
     }
 
-    /// Allows a primary that was stopped in good order to start as a standby. The agent leaves that to
-    /// the operator.
+    /// Allows a cleanly stopped primary to start as a standby. The agent leaves that to the operator.
     pub fn unlock(&self, node: &str) -> anyhow::Result<()> {
         self.cluster.sh(node, &format!("rm -f {HOME}/tmp/PGSQL.lock")).map(drop)
     }

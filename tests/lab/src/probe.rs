@@ -1,4 +1,4 @@
-//! Clients that send requests at intervals and record who responds when.
+//! Clients that send periodic requests and record which host responds when.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -15,11 +15,10 @@ use crate::arp::ArpSocket;
 /// A response, or the lack of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample<A> {
-    /// When the request was sent.
+    /// Send time of the request.
     pub asked: Instant,
-    /// When the response arrived, or the request timed out.
+    /// Time of the response or the timeout.
     pub ended: Instant,
-    /// The response.
     pub answer: Option<A>,
 }
 
@@ -153,7 +152,7 @@ impl ArpProbe {
 /// Connects to a server and reads its response.
 pub struct TcpProbe(Probe<String>);
 
-/// The time limit of a connection. Short, because a lost SYN is retransmitted only after a second.
+/// Connection timeout. Short, because a lost SYN is retransmitted only after a second.
 const CONNECT_WAIT: Duration = Duration::from_millis(40);
 
 impl TcpProbe {

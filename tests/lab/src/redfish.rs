@@ -7,7 +7,7 @@ const CERTIFICATE: &str = include_str!("../../../fence-agents/redfish/tests/bmc/
 const KEY: &str = include_str!("../../../fence-agents/redfish/tests/bmc/key.pem");
 
 impl Lab {
-    /// Starts one for all nodes on the client, which passes commands on to their own BMCs.
+    /// Starts a Redfish service for all nodes on the client, which forwards commands to the nodes' own BMCs.
     pub fn start_redfish(&self, port: u16) -> anyhow::Result<()> {
         let folder = self.folder(CLIENT)?;
         let file = |name: &str, content: &str| -> anyhow::Result<String> {

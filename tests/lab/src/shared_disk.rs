@@ -1,4 +1,4 @@
-//! Disks that all hosts share, also those by which they fence each other (SBD).
+//! Disks shared by all hosts, including SBD disks.
 
 use std::process::Command;
 
@@ -14,12 +14,12 @@ pub struct SharedDisk {
 }
 
 impl SharedDisk {
-    /// Creates an empty one of 1 MiB.
+    /// Creates an empty disk of 1 MiB.
     pub fn new() -> anyhow::Result<SharedDisk> {
         Self::with_size(1 << 20)
     }
 
-    /// Creates an empty one with this many bytes.
+    /// Creates an empty disk of `size` bytes.
     pub fn with_size(size: u64) -> anyhow::Result<SharedDisk> {
         let file = tempfile::NamedTempFile::new()?;
         file.as_file().set_len(size)?;
@@ -30,7 +30,7 @@ impl SharedDisk {
         Ok(SharedDisk { path, _file: file })
     }
 
-    /// Its name on the machine and on all hosts.
+    /// The device path on the machine and on all hosts.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -43,8 +43,8 @@ impl Drop for SharedDisk {
 }
 
 impl LabBuilder {
-    /// Initializes these disks, and has the hosts watch them, without a watchdog: that of the machine is
-    /// not theirs. A fence by these disks takes 6 s (`msgwait`) if the host does not answer.
+    /// Initializes these disks for SBD and makes the hosts watch them. No watchdog is used, because the only
+    /// one belongs to the machine. A fence takes 6 s (`msgwait`) if the host does not acknowledge it.
     pub fn watch_disks(self, disks: &[SharedDisk]) -> anyhow::Result<LabBuilder> {
         let devices: Vec<&str> = disks.iter().map(SharedDisk::path).collect();
         for disk in &devices {

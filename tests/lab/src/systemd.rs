@@ -1,8 +1,8 @@
-//! Hosts whose process 1 is systemd.
+//! Hosts with systemd as PID 1.
 //!
-//! They share the machine's files like all hosts of the lab, but not its units: systemd only sees
-//! those in the host's own `/etc/systemd/system`, which start D-Bus and the cluster daemon. So no
-//! service of the machine is started again, and a host boots in less than a second.
+//! Like all lab hosts they share the machine's files, but not its units: systemd only sees the units in the
+//! host's own `/etc/systemd/system`, which start D-Bus and the cluster daemon. So none of the machine's
+//! services is started again, and a host boots in less than a second.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -14,13 +14,13 @@ use crate::cluster::systole;
 /// Required programs.
 pub(crate) const PROGRAMS: &[&str] = &["/lib/systemd/systemd", "/usr/bin/dbus-daemon"];
 const UNITS: &str = "/etc/systemd/system";
-/// The environment variable with the folder of the lab's control groups.
+/// The environment variable with the directory of the lab's control groups.
 const GROUP: &str = "LAB_CONTROL_GROUP";
-/// That with the folder of the system whose files the hosts have, if it is not this machine's.
+/// The environment variable with the hosts' root file system, if it is not this machine's.
 const SYSTEM: &str = "LAB_SYSTEM";
 
-/// Process 1 before it executes systemd, which needs its own tree of control groups and would take
-/// the host's name from the machine's file. Generators would make units for the machine's services.
+/// Runs as PID 1 and then executes systemd, which needs its own cgroup tree and would take the host name from
+/// the machine's file. Generators would create units for the machine's services.
 const BOOT: &str = r#"set -e
 ln -s "$(readlink /proc/$$/fd/1)" /run/console
 printf 'PATH=%s\nHA_SBIN_DIR=%s\n' "$PATH" "$HA_SBIN_DIR" >/run/environment
@@ -37,7 +37,8 @@ exec env container=lab "SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/syste
     SYSTEMD_GENERATOR_PATH=/run/none SYSTEMD_LOG_TARGET=null /lib/systemd/systemd --system --show-status=no'
 "#;
 
-/// Before that: makes what packages change the host's own. Of the machine's units, none is there.
+/// Runs first: mounts private overlays over the directories that packages change, and hides the machine's
+/// units.
 const OWN_FILES: &str = r#"set -e
 cp -a /etc/systemd/system /run/units
 cp /etc/hosts /run/hosts
@@ -80,7 +81,7 @@ const DBUS: &str = "[Unit]\nRequires=dbus.socket\n[Service]\nType=notify\nNotify
 const SYSTOLE: &str = include_str!("../../../cli/systole/systemd/systole.service");
 
 impl LabBuilder {
-    /// Runs systemd as process 1 of the hosts, and the cluster daemon as a unit.
+    /// Runs systemd as PID 1 of the hosts, and the cluster daemon as a unit.
     pub fn systemd(self) -> Self {
         let daemon = format!(
             "[Service]\nEnvironmentFile=/run/environment\nStandardOutput=append:/run/console\n\
@@ -93,19 +94,19 @@ impl LabBuilder {
             .link(format!("{UNITS}/multi-user.target.wants/systole.service"), "../systole.service")
     }
 
-    /// Runs systemd as process 1 of the hosts, without the cluster daemon.
+    /// Runs systemd as PID 1 of the hosts, without the cluster daemon.
     pub fn only_systemd(self) -> Self {
         self.boot(BOOT)
     }
 
-    /// Runs systemd as process 1 of hosts on which packages can be installed and removed. They have
-    /// those of the machine, and lose their changes when they are switched off.
+    /// Runs systemd as PID 1 of hosts on which packages can be installed and removed. The hosts start with
+    /// the machine's packages, and lose their changes when powered off.
     pub fn packages(self) -> Self {
         self.boot(&format!("{OWN_FILES}{BOOT}"))
     }
 
-    /// The same for hosts with `/etc`, `/usr` and `/var` of the system in this folder. It needs systemd and
-    /// D-Bus.
+    /// Like `packages`, with `/etc`, `/usr` and `/var` from the system in this directory, which needs systemd
+    /// and D-Bus.
     pub fn packages_on(self, system: &Path) -> Self {
         self.env(SYSTEM, system).packages()
     }
@@ -133,7 +134,7 @@ pub(crate) struct ControlGroups {
 }
 
 impl ControlGroups {
-    /// Named after the lab's folder, which is unique.
+    /// Named after the lab's directory, which is unique.
     pub(crate) fn new(folder: &Path) -> Self {
         let name = folder.file_name().unwrap_or_default();
         Self { name: name.to_string_lossy().into_owned() }

@@ -1,14 +1,14 @@
-//! A terminal on a host, for a program that draws on it.
+//! A terminal on a host, for testing terminal UIs.
 
 use crate::Cluster;
 
 const ROWS: usize = 30;
 const COLUMNS: usize = 120;
-/// What programs write to the terminal is added to this file.
+/// Terminal output is appended to this file.
 const WRITTEN: &str = "/run/terminal";
-/// What is typed comes through this pipe.
+/// The pipe for keyboard input.
 const KEYS: &str = "/run/terminal-keys";
-/// Programs that draw on a terminal begin with this, to have an empty one.
+/// Switches to the alternate screen. Terminal UIs begin with this sequence.
 const BEGIN: &str = "\x1b[?1049h";
 
 /// A terminal on a node.
@@ -20,7 +20,7 @@ pub struct Terminal<'a> {
 impl<'a> Terminal<'a> {
     /// Runs a shell script on a new terminal (package bsdutils).
     pub fn open(cluster: &'a Cluster, node: &'a str, script: &str) -> Terminal<'a> {
-        // Opened for both, a pipe neither waits for the other side nor ends with it.
+        // A pipe that is opened read-write neither blocks on open nor reaches EOF when the other side closes.
         let run = format!(
             "rm -f {KEYS} {WRITTEN}; mkfifo {KEYS}
             export TERM=xterm SHELL=/bin/sh
@@ -39,13 +39,13 @@ impl<'a> Terminal<'a> {
         self.cluster.sh(self.node, &press).expect("the terminal is open");
     }
 
-    /// What is on the screen now.
+    /// The current screen contents.
     pub fn screen(&self) -> String {
         let written = self.cluster.sh(self.node, &format!("cat {WRITTEN}"));
         drawn(&written.expect("the terminal is open"))
     }
 
-    /// Waits until the screen is as it should be, and returns it.
+    /// Waits until the screen satisfies `condition`, and returns it.
     #[track_caller]
     pub fn wait(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
         let mut screen = String::new();
@@ -57,8 +57,8 @@ impl<'a> Terminal<'a> {
     }
 }
 
-/// The screen of the last program that has drawn. It knows the sequences that ratatui uses: they choose
-/// a place, or clear the screen.
+/// Renders the screen of the last terminal UI. Supports the sequences that ratatui uses: cursor positioning
+/// and clearing the screen.
 fn drawn(written: &str) -> String {
     let written = written.rsplit(BEGIN).next().unwrap_or_default();
     let mut rows = vec![vec![' '; COLUMNS]; ROWS];

@@ -1,8 +1,8 @@
-//! Users of a host who are not administrators.
+//! Unprivileged users on a host.
 
 use crate::Lab;
 
-/// The password of all of them.
+/// The password of all these users.
 pub const PASSWORD: &str = "correct horse";
 
 const USERS: &str = r#"set -e
@@ -29,8 +29,8 @@ done
 "#;
 
 impl Lab {
-    /// Adds users to a host until it is powered off: `ann` is in the cluster's group, `eve` is not,
-    /// but in the group `staff-of-lab`. `/run/tools` has tools that they may run.
+    /// Adds users to a host until it is powered off: `ann` is in the cluster's group; `eve` is only in the
+    /// group `staff-of-lab`. `/run/tools` has tools that they may run.
     pub fn add_users(&self, host: &str) -> anyhow::Result<()> {
         let script = format!("set -- '{PASSWORD}'\n{USERS}");
         self.sh(host, &script).map(drop)

@@ -16,11 +16,11 @@ use crate::arp::ArpSocket;
 pub struct Tenure {
     /// Hardware address of the owner.
     pub mac: [u8; 6],
-    /// When its first claim arrived.
+    /// Arrival time of the first claim.
     pub first: Instant,
-    /// When its last claim arrived.
+    /// Arrival time of the last claim.
     pub last: Instant,
-    /// The longest time between two of its claims.
+    /// The longest time between two claims.
     pub gap: Duration,
     /// Number of claims.
     pub claims: u64,
@@ -45,7 +45,7 @@ impl ArpWatch {
         let for_thread = Arc::clone(&shared);
         let work = move || {
             while !for_thread.ends.load(Ordering::Relaxed) {
-                // A request that cannot be sent is followed by the next.
+                // Send errors are ignored, because the next request follows soon.
                 let _ = socket.ask(to);
                 let asked = Instant::now();
                 while let Some(wait) = interval.checked_sub(asked.elapsed()) {
@@ -61,7 +61,7 @@ impl ArpWatch {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Who had the address when, in order.
+    /// The owners of the address and their periods, in order.
     pub fn tenures(&self) -> Vec<Tenure> {
         self.shared.tenures.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

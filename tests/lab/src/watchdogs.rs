@@ -1,6 +1,6 @@
-//! A cluster whose only way to fence are its nodes' watchdogs.
+//! A cluster with watchdog-only fencing.
 //!
-//! A watchdog resets a whole kernel, so each host runs one of its own.
+//! A watchdog resets a whole kernel, so each host runs its own kernel.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -13,25 +13,25 @@ use crate::{ArpWatch, Guests};
 /// The address that the cluster keeps available.
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
-/// What the kernel of a host says when its watchdog resets it. Its guest is also started again if the kernel
-/// has crashed by itself, which proves nothing.
+/// The kernel message of a watchdog reset. A restart of the guest is not sufficient evidence, because it also
+/// follows a kernel crash.
 const RESET: &str = "softdog: Initiating system reboot";
 
-/// How a node is lost.
+/// The way in which a node is lost.
 #[derive(Clone, Copy, Debug)]
 pub enum Loss {
-    /// Its power is cut.
+    /// Power cut.
     Power,
-    /// Its cable is unplugged. It would go on running its resources (`no-quorum-policy=freeze`).
+    /// Unplugged cable. The node would keep running its resources (`no-quorum-policy=freeze`).
     Network,
 }
 
-/// What happened after a loss.
+/// The times of a recovery.
 #[derive(Debug)]
 pub struct Recovery {
     /// Until the address answered from another node.
     pub took: Duration,
-    /// How long the lost host had been dead by then; `None` if it still lived.
+    /// How long the lost host had been down by then; `None` if it was still running.
     pub dead_for: Option<Duration>,
 }
 
@@ -42,7 +42,7 @@ pub struct Watchdogs {
 }
 
 impl Watchdogs {
-    /// Starts them, with this `fencing-watchdog-timeout`.
+    /// Starts the cluster with this `fencing-watchdog-timeout`.
     pub fn start(name: &str, timeout: &str) -> anyhow::Result<Watchdogs> {
         let guests = Guests::start(name, 3, "watchdog=yes")?;
         let watch = guests.cluster.watch(VIP);
@@ -54,7 +54,7 @@ impl Watchdogs {
         Ok(Watchdogs { guests, watch })
     }
 
-    /// Loses the node with the address, waits until another one has it, and has the lost one return.
+    /// Fails the node with the address, waits for the failover, and brings the lost node back.
     pub fn lose(&self, loss: Loss) -> anyhow::Result<Recovery> {
         let cluster = &self.guests.cluster;
         let old = cluster.wait_owner(&self.watch, None);
@@ -92,7 +92,7 @@ impl Watchdogs {
         Ok(recovery)
     }
 
-    /// How often its watchdog has reset a node.
+    /// The number of watchdog resets of a node.
     fn resets(&self, node: &str) -> anyhow::Result<usize> {
         let console = fs::read(self.guests.cluster.folder(node)?.join("console.log"))?;
         Ok(String::from_utf8_lossy(&console).matches(RESET).count())

@@ -3,8 +3,8 @@
 use crate::{Cluster, systole};
 
 impl Cluster {
-    /// Starts three nodes, and `systole-web` with these options on the first one, as the cluster's own
-    /// user. Its files are in `/run/web` there. Users can log in as of [`crate::Lab::add_users`].
+    /// Starts three nodes, and `systole-web` with these options on the first one, as the cluster's own user.
+    /// Its files are in `/run/web`. The users of [`crate::Lab::add_users`] can log in.
     pub fn with_web(name: &str, options: &str) -> Cluster {
         let program = systole().with_file_name("systole-web");
         assert!(program.is_file(), "{} has to be built first", program.display());
@@ -18,7 +18,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts `systole-web` on the first node, again if it has ended.
+    /// Starts or restarts `systole-web` on the first node.
     pub fn serve_web(&self, options: &str) {
         let serve = format!(
             "exec setpriv --reuid hacluster --regid haclient --clear-groups \

@@ -1,4 +1,4 @@
-//! Clients that insert numbered rows into a PostgreSQL database, and note which were acknowledged.
+//! Clients that insert numbered rows into a PostgreSQL database and record which were acknowledged.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use crate::{CLIENT, Lab};
 
 /// Short, because a lost SYN is retransmitted only after a second.
 const CONNECT_TIME: Duration = Duration::from_millis(100);
-/// A client gives up on a login or an insert after this time, and connects again.
+/// Timeout for a login or an insert, after which a client reconnects.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -22,18 +22,18 @@ const RETRY: Duration = Duration::from_millis(20);
 struct Shared {
     next: AtomicU64,
     is_stopped: AtomicBool,
-    /// The numbers with the times of their acknowledgements, in that order.
+    /// Row numbers with their acknowledgement times, in chronological order.
     acknowledged: Mutex<Vec<(u64, Instant)>>,
 }
 
-/// They run on the client's host until they are dropped.
+/// The writer threads, which run on the client host until dropped.
 pub struct Writers {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Writers {
-    /// The table that they need.
+    /// The table that the writers need.
     pub const TABLE: &str = "create table done (number bigint primary key)";
 
     /// Starts `count` clients that each try `servers` in turn as the user `postgres`, and pause after each insert.

@@ -93,7 +93,7 @@ impl Test {
         (output.success(), format!("{}{}", output.stdout, output.stderr))
     }
 
-    /// The same for root, with these environment variables.
+    /// Runs a command as root, with these environment variables.
     fn run_with(&self, environment: &str, command: &str) -> (bool, String) {
         let script = format!("export {environment}; {command}");
         let patience = Duration::from_secs(60);
@@ -130,7 +130,7 @@ fn what_is_denied_is_in_no_output() {
     cluster.settle();
     let test = Test::with_rules(cluster, RULES);
 
-    // Without the group: nothing at all, with or without rules.
+    // Outside the group: no access, with or without rules.
     for acl in ["false", "true"] {
         test.cluster.must("node1", &format!("property set enable-acl={acl}"));
         for command in
@@ -140,7 +140,7 @@ fn what_is_denied_is_in_no_output() {
             assert!(!success && !said.is_empty(), "eve by '{command}': {said}");
             assert!(!said.contains("plain") && !said.contains("s3cret"), "{command}: {said}");
         }
-        // In the group: everything that root may do, unless there are rules.
+        // In the group: the same rights as root, unless there are rules.
         let (success, said) = test.run("ann", "attrd_updater --name free --update 1");
         assert_eq!(success, acl == "false", "{said}");
         assert!(test.run("eve", "systole status").1.contains("group haclient"));
@@ -212,7 +212,7 @@ fn who_acts_for_a_user_has_the_permissions_of_that_user() {
     let test = Test::with_rules(cluster, RULES);
     test.cluster.must("node1", "property set enable-acl=true");
     let all = ["cibadmin --query", "crm_mon -1 -r", "crm_resource --list", "systole status"];
-    // `eve` has permissions by a group only, which is looked up or given.
+    // `eve` has permissions only through a group, which is looked up or passed explicitly.
     let users = ["CIB_user=ann", "CIB_user=eve", "CIB_user=x CIB_user_groups='a staff-of-lab'"];
     for command in all {
         assert!(test.run_with("A=b", command).1.contains("murky"), "root sees all by '{command}'");
@@ -237,13 +237,13 @@ fn who_acts_for_a_user_has_the_permissions_of_that_user() {
         let (success, said) = test.run_with("CIB_user=hacluster", command);
         assert!(success, "hacluster may not '{command}': {said}");
     }
-    // Corosync's tools do not know the variable, and pcsd runs them with it.
+    // Corosync's tools ignore the variable, and pcsd runs them with it set.
     assert!(test.run_with("CIB_user=ann", "corosync-cmapctl totem.cluster_name").0);
 
     let (success, said) = test.run_with("CIB_server=elsewhere", "cibadmin --query");
     assert!(success && said.contains("CIB_server has no effect without CIB_port"), "{said}");
 
-    // Others gain nothing by it, and are told so, once.
+    // The variable has no effect for other users, who get one warning.
     let (success, said) = test.run("ann", "CIB_user=root cibadmin --query");
     assert!(
         success && !said.contains("murky") && said.contains("CIB_user has no effect"),
@@ -276,7 +276,7 @@ fn members_of_the_group_operate_the_cluster_as_far_as_rules_allow() {
         assert!(success, "ann may not '{command}': {said}");
     }
     test.cluster.wait_formed();
-    // The ring is root's.
+    // Only root may control the ring.
     assert!(!test.run("ann", "corosync-cfgtool -R").0);
 
     test.cluster.must("node1", "property set enable-acl=true");
@@ -293,7 +293,7 @@ const READER: &str = r#"<acls><acl_role id="reader">
 <acl_permission id="reader-1" kind="read" xpath="/cib"/></acl_role>
 <acl_target id="ann"><role id="reader"/></acl_target></acls>"#;
 
-/// What `ann` repeats, thirty times in parallel: nested searches, in queries and in changes.
+/// The load that `ann` generates in thirty parallel loops: nested searches, in queries and in changes.
 const FLOOD: &str = r#"PATH=/run/tools:$PATH
 export xpath='//*[count(//*[count(//*[count(//*[count(//*) > 1]) > 1]) > 1]) > 1]'
 for n in $(seq 30); do

@@ -13,7 +13,7 @@ use tests_lab::{Bmc, Cluster, Lab};
 
 /// All agents together take some time on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(400);
-/// Folders that the software needs separately on each host.
+/// Directories that must be private to each host.
 const FOLDERS: &[&str] = &[
     HOME,
     "/etc/bind",
@@ -67,7 +67,7 @@ impl Drop for Groups<'_> {
 struct Test<'a> {
     cluster: &'a Cluster,
     agents: Vec<&'a Agent>,
-    /// The start, for messages.
+    /// The start time, for messages.
     began: Instant,
 }
 
@@ -89,7 +89,7 @@ impl Test<'_> {
         let deadline = Instant::now() + PATIENCE;
         while !left.is_empty() && Instant::now() < deadline {
             left.retain(|agent| !holds(agent));
-            // Each look costs processor time, which the software needs.
+            // Polling takes CPU time from the software under test.
             std::thread::sleep(Duration::from_millis(500));
         }
         println!("{:>5.1} s: {what}", self.began.elapsed().as_secs_f64());
@@ -130,7 +130,7 @@ fn create(cluster: &Cluster, agent: &Agent, shared: &str) {
     let long = ["op", "start", "timeout=300s", "op", "stop", "timeout=300s"];
     words.extend(long);
     let promoted = ["op", "monitor", "interval=7s", "role=Promoted", "timeout=60s"];
-    // That of RabbitMQ takes seconds of processor time.
+    // RabbitMQ's monitor takes seconds of CPU time.
     let interval = if agent.id == "rabbitmq" { "interval=40s" } else { "interval=8s" };
     words.extend(["op", "monitor", interval, "timeout=60s"]);
     match agent.kind {
@@ -218,7 +218,7 @@ fn debians_agents_work() {
     cluster.settle();
     groups.note(&cluster);
     for agent in &test.agents {
-        // In this order, nothing is started once more.
+        // This order avoids an additional start.
         cluster.must("node1", &format!("resource disable {}", outer(agent)));
         cluster.must("node1", &format!("resource clear {}", outer(agent)));
     }

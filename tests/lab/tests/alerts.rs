@@ -17,20 +17,20 @@ const ALERTS: &str = "<alerts><alert id='file' path='/run/alert_file.sh'>\
     <meta_attributes id='slow-m'><nvpair id='slow-t' name='timeout' value='1s'/></meta_attributes>\
     </alert><alert id='broken' path='/run/no_such_agent'/></alerts>";
 
-/// An agent that does not end, and programs that record what they would send.
+/// An agent that hangs, and mock programs that record what they would send.
 const OTHERS: &str = r#"script() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod 755 "$1"; }
 script /run/slow.sh 'exec sleep 1000'
 script "$HA_SBIN_DIR/sendmail" 'cat >>/run/mails.log'
 script "$HA_SBIN_DIR/snmptrap" 'echo "$*" >>/run/traps.log'
 "#;
 
-/// The agent for mails asks a tool for the cluster's name. Its user may be unable to enter the folder of the build.
+/// The mail agent gets the cluster's name from a tool. Its user may not have access to the build directory.
 const TOOL: &str = r#"touch /run/crm_attribute
 mount --bind "$(readlink -f "$HA_SBIN_DIR/systole")" /run/crm_attribute
 ln -sf /run/crm_attribute "$HA_SBIN_DIR/crm_attribute"
 "#;
 
-/// What an agent is told about an operation: Pacemaker Administration, "Writing an Alert Agent".
+/// The variables that describe an operation: Pacemaker Administration, "Writing an Alert Agent".
 const VARIABLES: [&str; 16] = [
     "kind=resource",
     "node=node",
@@ -50,7 +50,7 @@ const VARIABLES: [&str; 16] = [
     "task=start",
 ];
 
-/// Makes the agents usable on a host, which forgets them when it is switched off.
+/// Installs the agents on a host, until it is powered off.
 fn install(cluster: &Cluster, node: &str) {
     let samples = format!("{UNPACKED}/pacemaker-common/usr/share/pacemaker/alerts");
     let script = format!(
@@ -96,7 +96,7 @@ fn an_agent_can_be_called_only_for_what_needs_a_person() {
     cluster.settle();
     cluster.sh("node1", "rm /run/web.state").unwrap();
     cluster.wait("it is reported", || !told(&cluster, "node1").is_empty());
-    // The sample agent logs the environment of a kind that it does not know.
+    // The sample agent logs the environment for an unknown alert kind.
     let log = told(&cluster, "node1");
     assert!(
         log.contains("Unhandled problem alert") && !log.contains("Resource operation"),

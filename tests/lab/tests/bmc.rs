@@ -1,5 +1,5 @@
-//! BMCs that refuse, hang or lie: nothing is started twice, the reason is shown, and the cluster
-//! recovers by itself once the BMC works.
+//! BMCs that reject commands, hang or report false results: no resource is started twice, the reason is
+//! shown, and the cluster recovers automatically once the BMC works.
 
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
@@ -79,7 +79,7 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
     println!("The BMC refuses commands.");
     let script = |node: &str| cluster.folder(node).unwrap().join("bmc/chassis.sh");
     let good = std::fs::read_to_string(script("node1")).unwrap();
-    // It still reports whether the host is on.
+    // The BMC still reports the power state.
     let bad = good.replacen("shift\n", "shift\n[ \"$1\" = set ] && exit 1\n", 1);
     assert_ne!(good, bad);
     fence_fails_then_works(

@@ -1,15 +1,14 @@
-//! Debian's `booth` moves a ticket between two sites, each with a cluster of its own, as in the
-//! manual.
+//! Debian's `booth` moves a ticket between two sites, each with its own cluster, as in the manual.
 
 use std::net::Ipv4Addr;
 
 use tests_lab::{Cluster, Lab, ONE_NODE, UNPACKED, commands, systole};
 
 const PAGE: &str = include_str!("../../../manual/src/two-sites.md");
-/// The sites, and the addresses at which `booth` is reached there.
+/// The sites and their `booth` addresses.
 const SITES: [(&str, &str); 2] = [("node1", "10.77.0.101"), ("node2", "10.77.0.102")];
 const ARBITRATOR: &str = "arbitrator";
-/// An address stands for the database, so that a client sees who has it.
+/// An address stands in for the database, so that a client can see which site has it.
 const DATABASE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 /// Both sites and the arbitrator have the same files, with shorter times than in the manual.
@@ -32,7 +31,7 @@ fn lab() -> Lab {
         lab.content("/etc/booth/booth.conf", conf).secret("/etc/booth/authkey", "of this test");
     let lab = lab.file("/usr/sbin/boothd", &program).file("/usr/sbin/booth", &program);
     let lab = lab.file(agent, format!("{UNPACKED}/booth-pacemaker{agent}"));
-    // It runs as a user who cannot read the folder with the other tools.
+    // `booth` runs as a user who cannot read the directory with the other tools.
     lab.file("/usr/sbin/crm_ticket", systole()).build().unwrap()
 }
 
@@ -78,6 +77,6 @@ fn a_site_that_is_cut_off_or_loses_power_loses_the_ticket_to_the_other_one() {
     assert_eq!(cluster.wait_owner(&watch, Some("node1")), "node2");
     cluster.power_on("node1").unwrap();
     cluster.wait("the first site is back, without the ticket", follows);
-    // Two sites at once would take turns in answering.
+    // Two simultaneous owners would appear as alternating replies.
     assert_eq!(cluster.owners(&watch), ["node1", "node2", "node1", "node2"]);
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tests_chaos::{Report, Script, run, split};
 
-/// The host whose power is cut may be back before it is fenced. The partition lasts longer than the
-/// others' patience, so there is always a fence.
+/// The host whose power is cut may be back before it is fenced. The partition outlasts the grace period, so
+/// there is always a fence.
 const FAULTS: &str = "\
 hosts 3 boot 300
 at 200 for 500 operator update alpha
@@ -18,7 +18,7 @@ at 14000 for 2000 agent gamma monitor node1 fails
 at 14500 for 300 kill-daemon node3
 ";
 
-/// Of a daemon, and of a whole host.
+/// Pauses of a daemon and of a whole host.
 const PAUSES: &str = "\
 hosts 3 boot 300
 at 200 for 1200 stop-daemon node1

@@ -1,5 +1,5 @@
-//! The console in a browser (Chromium, driven through WebDriver) on a running cluster.  With
-//! `SYSTOLE_PICTURES=FOLDER` it also saves the pictures of `manual/src/screenshots`.
+//! The console in a browser (Chromium, driven through WebDriver) on a running cluster. With
+//! `SYSTOLE_PICTURES=FOLDER` the test also saves the screenshots of `manual/src/screenshots`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use tests_lab::{Cluster, PASSWORD};
 
 const URL: &str = "http://127.0.0.1:7630";
 const DRIVER: &str = "http://127.0.0.1:9515";
-/// The name under which WebDriver refers to an element.
+/// WebDriver's key for an element reference.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
-/// What WebDriver calls these keys.
+/// WebDriver's key codes.
 const TAB: &str = "\u{e004}";
 const ENTER: &str = "\u{e007}";
 const ESCAPE: &str = "\u{e00c}";
-/// What has the focus, if that can be seen.
+/// Returns the focused element, if the focus is visible.
 const FOCUS: &str = "const at = document.activeElement;
     return getComputedStyle(at).outlineStyle === 'solid' ? at.innerText.trim() : ''";
 
-/// `ann` sees everything and changes nothing.
+/// `ann` has read-only access to everything.
 const RULES: &str = r#"<acls><acl_role id="look"><acl_permission id="look-1" kind="read" xpath="/cib"/>
 </acl_role><acl_target id="ann"><role id="look"/></acl_target></acls>"#;
 
@@ -109,7 +109,7 @@ impl<'a> Browser<'a> {
         self.call("POST", &format!("/element/{element}/value"), &json!({ "text": text }));
     }
 
-    /// Presses one key after the other, wherever the focus is.
+    /// Sends keys in sequence to the focused element.
     fn press(&self, keys: &str) {
         let steps = |key: char| {
             ["keyDown", "keyUp"].map(|step| json!({ "type": step, "value": key.to_string() }))
@@ -119,7 +119,7 @@ impl<'a> Browser<'a> {
         self.call("POST", "/actions", &json!({ "actions": [keyboard] }));
     }
 
-    /// Moves the focus on with the keyboard until it is on what has this text.
+    /// Tabs until the element with this text has the focus.
     #[track_caller]
     fn tab_to(&self, text: &str) {
         let mut seen: Vec<Value> = Vec::new();
@@ -142,13 +142,13 @@ impl<'a> Browser<'a> {
         self.click("css selector", "main button");
     }
 
-    /// Has the browser behave as if something about its window was different.
+    /// Sends a browser emulation command.
     fn emulate(&self, command: &str, params: &Value) {
         let body = json!({ "cmd": format!("Emulation.{command}"), "params": params });
         self.call("POST", "/goog/cdp/execute", &body);
     }
 
-    /// Saves the page as it looks with this width and colour scheme, if pictures are wanted.
+    /// Saves a screenshot with this width and colour scheme, if screenshots are enabled.
     fn picture(&self, name: &str, width: u32, scheme: &str) {
         let Some(folder) = std::env::var_os("SYSTOLE_PICTURES") else { return };
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
@@ -179,11 +179,10 @@ fn wait_healthy(cluster: &Cluster) {
     cluster.wait("the server answers", healthy);
 }
 
-/// Logs in, finds the resource `web`, which has been moved by hand, and stops and starts it: all without a
-/// mouse.
+/// Logs in, finds the manually moved resource `web`, and stops and starts it, using only the keyboard.
 fn work_with_keys(browser: &Browser<'_>) {
     let cluster = browser.cluster;
-    // Nobody has clicked on the window, and in one without the focus, no element looks as if it had it.
+    // The window was never clicked, and an unfocused window shows no focus indicators.
     browser.emulate("setFocusEmulationEnabled", &json!({ "enabled": true }));
     browser.open("/login");
     browser.wait_focus("user");
@@ -230,7 +229,7 @@ fn work_with_keys(browser: &Browser<'_>) {
         cluster.wait(title, || runs() == starts);
     }
 
-    // With a mouse, they are shown beside the pointer.
+    // With a mouse, the exact times appear as tooltips.
     browser.tab_to("Exact times");
     browser.press(ENTER);
     let time = "return document.querySelector('#operations details[open] time').innerText";
@@ -245,7 +244,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     cluster.must("node1", "resource create web ocf:systole:dummy meta resource-stickiness=1000");
     cluster.must("node1", "resource move web node2");
     cluster.settle();
-    // Its stickiness keeps it there.
+    // Stickiness keeps the resource on its node.
     cluster.must("node1", "resource clear web");
     cluster.must("node1", "resource create db ocf:systole:stateful --promotable");
     cluster.settle();
@@ -255,14 +254,14 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     cluster.settle();
     let browser = Browser::start(&cluster);
 
-    // The login form, and back to where he wanted to go.
+    // The login form redirects back to the requested page.
     browser.open("/resources/web");
     browser.log_in("wrong");
     browser.wait_text("Not logged in");
     browser.log_in(PASSWORD);
     browser.wait_text("Restart");
 
-    // A node fails, and the page follows without a reload.
+    // A node fails, and the page updates without a reload.
     browser.open("/");
     browser.wait_text("All is well");
     for (name, width, scheme) in
@@ -271,7 +270,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
         browser.picture(name, width, scheme);
     }
 
-    // Constraints as a picture, whose boxes are links, and in words.
+    // Constraints as a graph with linked boxes, and as text.
     browser.open("/graph");
     browser.wait_text("promote db-clone before start web");
     browser.picture("graph", 1000, "light");
@@ -282,7 +281,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.open("/");
     browser.wait_text("All is well");
     browser.script("window.kept = true");
-    // It could be back before the page is looked at.
+    // A rebooted node could be back before the page is checked.
     cluster.must("node1", "property set stonith-action=off");
     cluster.power_off("node2").unwrap();
     let place = "return document.querySelector('#resources a[href=\"/resources/web\"]')\
@@ -315,14 +314,14 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.click("css selector", "main form button");
     browser.wait_text("Done.");
     cluster.wait("it has moved", || on(other));
-    // A restart of the server ends the session, but what was done can be undone all the same.
+    // A server restart ends the session, but the change can still be undone.
     let undo = browser.script("return document.querySelector('#done a').getAttribute('href')");
-    // This page would load itself again to have the operator log in, perhaps just while the next one is opened.
+    // This page would reload for the login, which could race with opening the next page.
     browser.call("POST", "/url", &json!({ "url": "about:blank" }));
     cluster.wait("the server has ended", || {
         cluster.signal("node1", "systole-web", Signal::SIGKILL).unwrap() == 0
     });
-    // From now on, the server also shows its own cluster as if it was another one.
+    // From now on, the server also lists its own cluster as a remote one.
     let token = cluster.must("node1", "web token create ann --state-dir /run/web");
     let list = format!("[berlin]\nurl = {URL}\ntoken_file = /run/web/token");
     for (file, text) in [("token", token.trim()), ("clusters", &list)] {
@@ -352,7 +351,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.wait_text("What was done, and when");
     browser.picture("event", 1000, "light");
     browser.picture("phone-event", 390, "light");
-    // The failover was before the start of this server, and its page has what both other nodes have logged.
+    // The failover predates this server's start, and its page shows the logs of both other nodes.
     browser.open("/history");
     let fenced = "//li[contains(normalize-space(.), 'off on node2')]";
     browser.click("xpath", &format!("{fenced}//a[.='Timeline and log']"));
@@ -373,7 +372,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
 
     work_with_keys(&browser);
 
-    // Whoever may change nothing is offered nothing.
+    // A read-only user is offered no actions.
     let quoted = RULES.replace('\'', "'\\''");
     let create = format!("cibadmin --create --scope configuration --xml-text '{quoted}'");
     cluster.sh("node1", &create).unwrap();

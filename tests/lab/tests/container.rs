@@ -12,8 +12,8 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// Containers take some time on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Creates an image with busybox as web server, which returns the name of the host. `serve` ends when it
-/// is told to, and `true` is how the agent for bundles sees that a container runs.
+/// Creates an image with busybox as a web server that returns the host name. `serve` exits on a stop signal,
+/// and the bundle agent runs `true` to check that a container is running.
 const MAKE_IMAGE: &str = "set -e; d=$(mktemp -d); mkdir $d/bin $d/www; cp /bin/busybox $d/bin/\n\
     for n in sh httpd sleep true; do ln -s busybox $d/bin/$n; done\n\
     printf '#!/bin/sh\nhttpd -p 80 -h /www\ntrap exit TERM\nwhile :; do sleep 9 & wait; done\n' \
@@ -21,13 +21,13 @@ const MAKE_IMAGE: &str = "set -e; d=$(mktemp -d); mkdir $d/bin $d/www; cp /bin/b
     hostname >$d/www/index.html\n\
     tar -C $d -c . | podman import --change 'CMD [\"serve\"]' - web:1; rm -r $d";
 
-/// Docker's daemon, which is started again if it is killed.
+/// Docker's daemon, restarted if it is killed.
 const DOCKER: &str = "while :; do dockerd --data-root /var/lib/containers/docker \
     --exec-root /run/docker --pidfile /run/docker.pid --default-ulimit nofile=1024:4096 \
     --default-ulimit nproc=4096:4096 >>/run/docker.log 2>&1; sleep 0.2; done &";
 
 fn lab(folder: &Path, services: &str) -> Lab {
-    // A daemon that is killed is started again.
+    // Restart the daemon if it is killed.
     let boot = format!(
         "await-recovery
         {services} while :; do systole daemon; sleep 0.2; done"
@@ -43,7 +43,7 @@ fn start(folder: &Path) -> Cluster {
     start_with(folder, "", MAKE_IMAGE)
 }
 
-/// The same with these services and this image.
+/// Like `start`, with these services and this image.
 fn start_with(folder: &Path, services: &str, make_image: &str) -> Cluster {
     let cluster = Cluster::start_lab(lab(folder, services));
     std::thread::scope(|scope| {
@@ -56,7 +56,7 @@ fn start_with(folder: &Path, services: &str, make_image: &str) -> Cluster {
     cluster
 }
 
-/// Where Podman and Docker store containers there.
+/// The subdirectories in which Podman and Docker store containers.
 const FOLDERS: [&str; 2] = ["storage/vfs-containers", "docker/containers"];
 
 /// Removes the containers' empty control groups from the machine.
@@ -64,7 +64,7 @@ struct Groups(Vec<String>);
 
 impl Groups {
     fn note(&mut self, cluster: &Cluster) {
-        // The engines have a folder for each container, and take much longer to list them.
+        // The engines have a directory per container, and listing through them is much slower.
         for (node, folder) in cluster.nodes().iter().flat_map(|n| FOLDERS.map(|f| (n, f))) {
             let folder = cluster.disk(node, &Path::new(CONTAINERS).join(folder)).unwrap();
             let all = std::fs::read_dir(folder).into_iter().flatten().flatten();
@@ -89,7 +89,7 @@ impl Drop for Groups {
 #[test]
 fn a_container_is_failed_over_with_its_address() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let cluster = start(folder.path());
     let create = commands(PAGE, 0).replace("docker.io/library/nginx:1.27", "web:1");
@@ -127,7 +127,7 @@ fn a_container_is_failed_over_with_its_address() {
     }
     groups.note(&cluster);
 
-    // It is moved back, which replaces the dead one.
+    // Moving the resource back replaces the dead container.
     let since = Instant::now();
     for node in cluster.nodes().iter().filter(|node| **node != old) {
         cluster.must(node, &format!("node standby {node}"));
@@ -139,7 +139,7 @@ fn a_container_is_failed_over_with_its_address() {
     assert_eq!(running(&new).trim(), "");
     groups.note(&cluster);
 
-    // It is killed, which is noticed before its monitor is due.
+    // A killed container is detected before its monitor is due.
     cluster.settle();
     cluster.sh(&old, "podman kill site-web").unwrap();
     let since = Instant::now();
@@ -148,7 +148,7 @@ fn a_container_is_failed_over_with_its_address() {
     });
     groups.note(&cluster);
 
-    // The agent for bundles does not name its container's process, so the runtime is asked for it.
+    // The bundle agent does not report its container's process, so the runtime is queried for it.
     cluster.must(
         &old,
         "resource create job ocf:heartbeat:podman image=web:1 run_opts=--network=none \
@@ -179,7 +179,7 @@ const COMPOSE: &str = "services:
 #[test]
 fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let cluster = start(folder.path());
     cluster.follow("node1", &commands(PAGE, 1));
@@ -201,7 +201,7 @@ fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses
     assert_eq!(replicas[1].answers().len(), 1, "the other replica was left alone");
     groups.note(&cluster);
 
-    // A service of a Compose file becomes another one.
+    // A service from a Compose file becomes another resource.
     let write = format!("mkdir /run/shop && echo '{COMPOSE}' >/run/shop/compose.yaml");
     cluster.sh(&other, &write).unwrap();
     let said = cluster.must(&other, "import /run/shop/compose.yaml --yes");
@@ -213,7 +213,7 @@ fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses
     groups.note(&cluster);
 }
 
-/// The image has neither a cluster's software nor its agents.
+/// The image contains neither cluster software nor agents.
 const INHABITED: &str = r#"<bundle id="site">
     <podman image="web:1" replicas="2"/>
     <network ip-range-start="10.77.0.120"><port-mapping id="site-port" port="80"/></network>
@@ -228,7 +228,7 @@ const INHABITED: &str = r#"<bundle id="site">
 #[test]
 fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let cluster = start(folder.path());
     // On a busy machine, podman may need more than the usual 20 s.
@@ -249,7 +249,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
         cluster.wait_for(PATIENCE, what, || replicas[0].answered_after(since).is_some());
     };
 
-    // The host's program is the first process, and cannot be changed from inside.
+    // The host's binary is PID 1, and is read-only inside the container.
     let read = |file: &str| {
         cluster.sh(&home, &format!("podman exec site-podman-0 /bin/busybox cat {file}")).unwrap()
     };
@@ -258,8 +258,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let mount = mounts.lines().find(|line| line.contains(" /opt/systole/program "));
     assert!(mount.is_some_and(|line| line.contains(" ro,")), "{mounts}");
 
-    // Only the service fails.
-    // One of its processes may just end by itself, which `killall` calls a failure.
+    // Only the service fails. One of its processes may exit on its own first, which makes `killall` fail.
     let kill = "podman exec site-podman-0 /bin/busybox killall httpd || true";
     cluster.sh(&home, kill).unwrap();
     answers_again("the service is started again");
@@ -281,7 +280,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     cluster.settle();
     groups.note(&cluster);
 
-    // Its host fails.
+    // The container's host fails.
     let (home, since) = (by(0).unwrap(), Instant::now());
     cluster.power_off(&home).unwrap();
     cluster.wait_for(PATIENCE, "the lost replica answers from another node", || {
@@ -294,7 +293,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let node = cluster.another(&[&home]).to_owned();
     two_replicas_share_a_node(&cluster, &node, &mut groups);
 
-    // An image that nobody has.
+    // A nonexistent image.
     let missing = INHABITED.replace("site", "lost").replace("server", "other");
     let missing = missing.replace("web:1", "localhost/nowhere:1").replace(".120", ".140");
     cluster.sh(&node, &format!("cibadmin -C -o resources -X '{missing}'")).unwrap();
@@ -304,7 +303,8 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     groups.note(&cluster);
 }
 
-/// Each has its own address, and its own log on the host. The runtime gets the options and the command.
+/// Each replica has its own address and its own log on the host. The runtime gets the options and the
+/// command.
 fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &mut Groups) {
     let more = "replicas=\"2\" replicas-per-host=\"2\" options=\"--env COLOUR=green\" \
                 run-command=\"/opt/systole/bin/start\"";
@@ -337,8 +337,8 @@ fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &mut Groups)
     }
 }
 
-/// The image has settings and no programs: the containers use those of their hosts. Agents change the
-/// user with `su`, which needs the settings of PAM, and a root folder that everybody may enter.
+/// The image has settings but no programs: the containers use their hosts' programs. Agents switch users with
+/// `su`, which needs the PAM settings and a world-accessible root directory.
 const MAKE_EMPTY_IMAGE: &str = "set -e; d=$(mktemp -d); cd $d\n\
     mkdir -p etc usr var/lib/redis var/log run/redis tmp srv; chmod 755 .; chmod 1777 tmp\n\
     for n in bin sbin lib lib64; do ln -s usr/$n $n; done; ln -s /run var/run\n\
@@ -373,8 +373,8 @@ const REDIS: &str = r#"<bundle id="store">
     </primitive>
 </bundle>"#;
 
-/// The address is where the instance is that takes writes. The third node only has a vote: the agent may
-/// prefer an instance without data.
+/// The address is colocated with the writable instance. The third node only provides a vote, because the
+/// agent may prefer an instance without data.
 const WITH_ADDRESS: &str = r#"<constraints>
     <rsc_location id="two-stores" rsc="store" node="node3" score="-INFINITY"/>
     <rsc_colocation id="vip-store" rsc="vip" with-rsc="store" with-rsc-role="Promoted"
@@ -382,7 +382,7 @@ const WITH_ADDRESS: &str = r#"<constraints>
     <rsc_order id="store-vip" first="store" first-action="promote" then="vip"/>
 </constraints>"#;
 
-/// Writes numbers, and notes those that both instances have.
+/// Writes numbers, and records the ones that both instances have.
 const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
     said=$(printf 'set key%s here\\nwait 1 500\\n' $n | timeout 2 redis-cli -h 10.77.0.100 | tr '\\n' ' ')\n\
     [ \"$said\" != 'OK 1 ' ] || echo key$n >>/run/written; done";
@@ -390,7 +390,7 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
 #[test]
 fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let cluster = start_with(folder.path(), "", MAKE_EMPTY_IMAGE);
     cluster.sh("node1", &format!("cibadmin -C -o resources -X '{REDIS}'")).unwrap();
@@ -418,7 +418,7 @@ fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
 #[test]
 fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let make_image = MAKE_IMAGE.replace("podman import", "docker import");
     let make_image =
@@ -436,7 +436,7 @@ fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
     let home = by(0).unwrap();
     assert_ne!(Some(&home), by(1).as_ref(), "each replica has a node of its own");
 
-    // When its daemon comes back, Docker ends the containers. The container's monitor is due once a minute.
+    // Docker stops the containers when its daemon restarts. The container's monitor runs once a minute.
     cluster.settle();
     let containers = || {
         let list = "docker ps --quiet --no-trunc --filter name=site-docker-0";
@@ -463,8 +463,8 @@ fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
     groups.note(&cluster);
 }
 
-/// Debian with Pacemaker's own remote daemon. A container has no service manager that would create the folders
-/// in /run.
+/// Debian with Pacemaker's own remote daemon. A container has no service manager to create the directories in
+/// /run.
 fn make_debian(archive: &Path) {
     let mut make = std::process::Command::new("mmdebstrap");
     make.args(["--quiet", "--variant=essential", "--skip=cleanup/run"]);
@@ -488,7 +488,7 @@ const EQUIPPED: &str = r#"<bundle id="box">
 #[test]
 fn an_image_with_a_remote_daemon_of_its_own_runs_that() {
     let folder = tempfile::tempdir().unwrap();
-    // Removed after the hosts have ended.
+    // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let archive = folder.path().join("debian.tar");
     make_debian(&archive);

@@ -1,4 +1,4 @@
-//! The demo, as root and as an ordinary user: its output, and that nothing is left behind.
+//! The demo, as root and as an ordinary user: its output and its cleanup.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,10 +14,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tests_lab::PATIENCE;
 
-/// The user nobody.
+/// The uid of `nobody`.
 const NOBODY: u32 = 65534;
 
-/// A folder with the program, for a user.
+/// A directory with the program, for a user.
 struct Place {
     user: u32,
     folder: tempfile::TempDir,
@@ -53,7 +53,7 @@ impl Place {
         text(&output.stdout)
     }
 
-    /// The folders of demos.
+    /// The directories left by demos.
     fn leftovers(&self) -> Vec<String> {
         let entries = std::fs::read_dir(&self.folder).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -83,7 +83,7 @@ impl Place {
                 |pid: &i32| namespaces_of(*pid).keys().any(|id| namespaces.contains_key(id));
             self.processes().into_iter().chain(all_processes().filter(is_inside)).collect()
         };
-        // A killed process takes a moment to end.
+        // A killed process takes a moment to exit.
         while !left().is_empty() && began.elapsed() < PATIENCE {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -98,7 +98,7 @@ fn all_processes() -> impl Iterator<Item = i32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// Namespaces by their numbers. They are kept open, or a host of another test could get the same number.
+/// Namespaces by number. They are kept open so that another test's host cannot reuse a number.
 type Namespaces = BTreeMap<u64, File>;
 
 /// The namespaces that a process does not share with this one.
@@ -123,7 +123,7 @@ struct Demo {
 impl Demo {
     fn start(place: &Place, words: &[&str]) -> Self {
         let mut command = place.command(place.program());
-        // Its errors belong to what a failing test shows.
+        // Capture stderr too, so that a failing test shows it.
         let (output, input) = std::io::pipe().unwrap();
         command.arg("demo").args(words).stdout(input.try_clone().unwrap()).stderr(input);
         let child = command.spawn().unwrap();
@@ -211,9 +211,9 @@ fn is_tried(user: u32) {
     // Network, PID, mount, UTS and IPC of four hosts.
     assert!(namespaces.len() >= 20, "{namespaces:?}");
 
-    // The suggested commands work. Those that do not end or are not installed are left out.
+    // The suggested commands work. Commands that do not exit or are not installed are skipped.
     let advice = |part: &str| text.lines().find(|line| line.contains(part)).unwrap().to_owned();
-    // They name process 1 of a host, as any other may end.
+    // The commands refer to a host's PID 1, because any other process may exit.
     for (_, rest) in text.lines().filter_map(|line| line.split_once("=/proc/")) {
         let pid = rest.split('/').next().unwrap();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -232,7 +232,7 @@ fn is_tried(user: u32) {
     place.shell(&advice("chassis power off"));
     demo.wait_for(
         |text| {
-            // It may have shown something else in between.
+            // The demo may have shown other states in between.
             let mut gamma = text[before..].lines().filter(|line| line.trim().starts_with("gamma "));
             gamma.any(|line| line.to_lowercase().contains("offline"))
         },
@@ -252,7 +252,7 @@ fn is_tried(user: u32) {
     assert!(demo.end().success(), "{}", demo.text());
     assert_eq!(place.leftovers(), [""; 0]);
 
-    // A killed run cannot clean up: its hosts end with it, and the next run removes its files.
+    // A killed run cannot clean up: its hosts die with it, and the next run removes its files.
     let mut demo = Demo::start(&place, &[]);
     demo.wait_for(|text| text.contains("answers again, from"), "the failover");
     let namespaces = place.namespaces();

@@ -28,7 +28,7 @@ fn make_web(cluster: &Cluster, gate: &str) {
     );
     let program = cluster.sh("node1", "command -v systole").unwrap();
     let command = format!("command={} demo --serve {PORT}", program.trim());
-    // Its death is noticed in between.
+    // The process's exit is detected between monitors.
     cluster
         .ok_words(
             "node1",

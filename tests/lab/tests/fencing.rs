@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use tests_lab::{Cluster, UNPACKED};
 
-/// An agent that cuts a node off from its storage, like `fence_scsi`: `on` works on the node itself
-/// only. It records in a file beside it what it did where, a moment later than what does not wait for it.
+/// An agent that cuts a node off from its storage, like `fence_scsi`: `on` only works on the node itself. It
+/// logs each action and node to a file next to it, after a delay that exposes anything that does not wait for
+/// it.
 const FABRIC: &str = r#"#!/bin/sh
 while IFS='=' read -r name value; do
     case $name in
@@ -27,7 +28,7 @@ END
 esac
 "#;
 
-/// Makes a resource that records its starts in the same file.
+/// Creates a resource that logs its starts to the same file.
 const DB: &str = r#"cat >"$HA_SBIN_DIR/db" <<'END'
 echo "db starts on $(uname -n)" >>"${0%/*}/fabric.log"
 exec sleep infinity
@@ -89,7 +90,7 @@ fn nodes_unfence_themselves_before_anything_starts_there() {
     assert!(!log.iter().any(|line| line.contains(" off ")), "its BMC fences it");
 }
 
-/// Debian's `fence_dummy` cannot list nodes, so it is asked for their state.
+/// Debian's `fence_dummy` cannot list nodes, so the fencer queries their status instead.
 #[test]
 fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     let agents = format!("{UNPACKED}/fence-agents/usr");
@@ -97,7 +98,7 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
         .tool("fence_dummy", format!("{agents}/sbin/fence_dummy"))
         .env("PYTHONPATH", format!("{agents}/share/fence"));
     let cluster = Cluster::start_lab(lab.build().unwrap());
-    // In a cluster, the agent waits for the new state until the fence times out, unless it is told otherwise.
+    // By default, in a cluster, the agent waits for the new state until the fence times out.
     let device = "fence_dummy status_file=/run/dummy.status disable_timeout=false power_timeout=1";
     cluster
         .must("node1", &format!("--force stonith create dummy {device} op monitor interval=60s"));
@@ -119,12 +120,12 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     assert!(shown.contains(" status=\"failed\" exit-reason="), "{shown}");
 }
 
-/// A crashed kernel runs nothing but Debian's `fence_kdump_send` any more.
+/// A crashed kernel only runs Debian's `fence_kdump_send`.
 #[test]
 fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
     let cluster = Cluster::start("dump", 3);
     cluster.make_fence_devices();
-    // No crash kernel is loaded here, which its monitor would report.
+    // No crash kernel is loaded here, so the real monitor would fail.
     cluster.must(
         "node1",
         "stonith create dump fence_systole_kdump timeout=60 pcmk_host_list=node3 \

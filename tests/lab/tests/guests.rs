@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests_lab::{Cluster, Lab};
 
-/// A virtual machine: it has processes and files of its own, and they end with it.
+/// A mock virtual machine with its own processes and files, which disappear with it.
 const MACHINE: &str = "exec >>/proc/1/fd/1 2>&1
 exec unshare --pid --fork --kill-child --mount --uts --mount-proc sh -c '
     mount -t tmpfs none /run
@@ -12,10 +12,10 @@ exec unshare --pid --fork --kill-child --mount --uts --mount-proc sh -c '
     exec systole remote --port 3122'
 ";
 
-/// Runs a command in the machine. Younger processes of that name are about to become agents.
+/// Runs a command in the VM. Newer processes with that name are forks that have not executed their agent yet.
 const INSIDE: &str = "nsenter --mount --target $(pgrep --oldest -f '^systole remote --port')";
 
-/// What the resource inside has while it runs.
+/// The state file of the resource in the VM.
 const STATE: &str = "/run/resource-agents/dummy-db.state";
 
 const RESOURCES: &str = r#"<resources>
@@ -42,7 +42,7 @@ struct Site(Cluster);
 
 impl Site {
     fn start() -> Site {
-        // A daemon that is killed is started again.
+        // Restart the daemon if it is killed.
         let boot = "await-recovery; while :; do systole daemon; sleep 0.2; done";
         let lab =
             Lab::cluster("guests", 3).command(["sh", "-c", boot]).bmc(tests_lab::Bmc::IpmiSim);
@@ -55,7 +55,7 @@ impl Site {
         Site(cluster)
     }
 
-    /// The node on which the machine runs, if the resource runs in it, and since when.
+    /// The VM's node and the start time, if the resource is running in the VM.
     fn home(&self) -> Option<(String, String)> {
         let state = format!("{INSIDE} stat -c %.9Y.%i {STATE}");
         let since = |node: &String| Some((node.clone(), self.0.sh(node, &state).ok()?));
@@ -83,7 +83,7 @@ fn a_guest_node_is_recovered_with_its_machine() {
     assert!(status.contains("GuestOnline: [ inner ]"), "{status}");
     assert!(cluster.sh(&node, "crmadmin -N guest").unwrap().contains("guest node: inner"));
 
-    // The daemon of the machine's host is replaced: nothing is restarted.
+    // The daemon on the VM's host is replaced, and no resource is restarted.
     cluster.kill_daemon(&node);
     cluster.wait_formed();
     cluster.settle();
@@ -92,11 +92,11 @@ fn a_guest_node_is_recovered_with_its_machine() {
     });
     assert_eq!(site.home(), Some((node.clone(), since.clone())));
 
-    // The machine dies.
+    // The VM dies.
     cluster.sh(&node, "kill -9 $(pgrep -f '^unshare --pid')").unwrap();
     let (node, since) = site.wait_home("it runs in a new machine", |(_, now)| *now != since);
 
-    // Its host loses its power.
+    // The VM's host loses power.
     cluster.power_off(&node).unwrap();
     site.wait_home("it runs in a machine elsewhere", |(home, now)| *home != node && *now != since);
     let history = cluster.fencing_of(cluster.another(&[&node]), &node);

@@ -44,7 +44,7 @@ fn changes_are_recorded_compared_and_undone() {
     assert!(compared.contains("+ primitive two in resources"), "{compared}");
     assert!(!compared.contains("primitive one"), "{compared}");
 
-    // Its creation cannot be undone while a constraint refers to it.
+    // The resource's creation cannot be undone while a constraint refers to it.
     let refused = cluster.must_fail("node1", &format!("history undo {made} --yes"));
     assert!(refused.contains("nothing was changed"), "{refused}");
     let located = change(&cluster, "node1", "constraint location");

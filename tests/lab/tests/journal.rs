@@ -2,7 +2,7 @@
 
 use tests_lab::{Bmc, Cluster, Lab, commands};
 
-/// It must not read the kernel's messages, which are those of the whole machine.
+/// journald must not read the kernel log, which belongs to the whole machine.
 const JOURNAL: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\n\
     ExecStartPre=/bin/mkdir -p /run/systemd/journald.conf.d\n\
     ExecStartPre=/bin/sh -c 'printf \"[Journal]\\nStorage=volatile\\nReadKMsg=no\\nAudit=no\\n\" \
@@ -36,7 +36,7 @@ fn messages_are_found_in_the_journal_by_what_they_are_about() {
     let page = include_str!("../../../manual/src/troubleshooting.md");
     let said = cluster.follow("node1", &commands(page, 2).replace("web", "plain"));
     assert!(said.contains("plain_start"), "{said}");
-    // It may have something to say about the clock.
+    // `doctor` may warn about the clock.
     let look = commands(page, 11).replace("systole doctor", "systole doctor || test $? = 190");
     cluster.follow("node1", &look);
     cluster.follow("node1", &commands(page, 12));

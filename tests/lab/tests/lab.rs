@@ -129,7 +129,7 @@ fn lost_packets_and_one_way_links() {
     lab.lose_nothing("node2").unwrap();
 }
 
-/// Files of a cluster's host are there before its first start, with the secret one secret.
+/// A host's cluster files exist before its first start, and the key is private.
 #[test]
 fn a_cluster_host_has_its_files() {
     let lab = Lab::cluster_with("files", 3, "    token: 700\n")
@@ -149,7 +149,7 @@ fn a_cluster_host_has_its_files() {
     assert!(!std::path::Path::new("/etc/corosync/authkey").exists());
 }
 
-/// Standard input of a command on a host comes from nowhere, so a tool that reads it ends.
+/// Commands on a host have an empty standard input, so a tool that reads it exits.
 #[test]
 fn commands_do_not_wait_for_input() {
     let lab = Lab::builder("input", 1).bmc(Bmc::None).build().unwrap();

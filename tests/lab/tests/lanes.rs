@@ -2,19 +2,19 @@
 
 use tests_lab::Cluster;
 
-/// An agent whose actions end only when the test allows it, so that the order of events does not
-/// depend on the machine's speed.
+/// An agent whose actions block until the test releases them, so that the order of events does not depend on
+/// the machine's speed.
 const SLOW: &str = "#!/bin/sh\nwhile ! test -e /run/$1-may-end; do sleep 0.1; done\ncase $1 in\n\
     start) touch /run/slow ;;\nstop) rm -f /run/slow ;;\nstatus) test -e /run/slow || exit 3 ;;\nesac\n";
 
-/// Allows an action of the slow agent to end, on all running nodes.
+/// Releases an action of the slow agent on all running nodes.
 fn let_end(cluster: &Cluster, action: &str) {
     for node in cluster.nodes().iter().filter(|node| cluster.is_on(node).unwrap()) {
         cluster.sh(node, &format!("touch /run/{action}-may-end")).unwrap();
     }
 }
 
-/// Whether the slow agent is carrying out an action on a node.
+/// Whether the slow agent is executing an action on a node.
 fn is_doing(cluster: &Cluster, node: &str, action: &str) -> bool {
     let line = format!("/etc/init.d/slow {action}");
     cluster.processes(node).is_ok_and(|all| all.iter().any(|(_, args)| args.contains(&line)))

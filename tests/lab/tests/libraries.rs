@@ -1,5 +1,5 @@
-//! Programs that are linked with Corosync's libraries: Debian's unmodified tools and `libsam`, and
-//! a program that checks what members of a process group are told.
+//! Programs linked against Corosync's libraries: Debian's unmodified tools and `libsam`, and a program that
+//! checks the deliveries to members of a process group.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tests_lab::{Cluster, calls_program, client_libraries, group_program, guarded_program};
 
-/// A cluster on whose hosts programs find our libraries, and the folder with these and with `group`.
+/// A cluster whose hosts use our libraries, and the directory with the libraries and `group`.
 fn start(name: &str) -> (Cluster, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     client_libraries(folder.path()).unwrap();
@@ -18,7 +18,7 @@ fn start(name: &str) -> (Cluster, tempfile::TempDir) {
     (Cluster::start_lab(lab), folder)
 }
 
-/// Starts a member on a node. What it is told is in its log there.
+/// Starts a group member on a node, which logs its deliveries there.
 fn follow(cluster: &Cluster, folder: &tempfile::TempDir, node: &str, log: &str, count: u32) {
     let program = folder.path().join("group");
     let line = format!("exec {} follow orders {count} >/run/{log} 2>&1", program.display());
@@ -31,7 +31,7 @@ fn log(cluster: &Cluster, node: &str, log: &str) -> String {
     text[..text.rfind('\n').map_or(0, |end| end + 1)].to_owned()
 }
 
-/// The messages that followed each change of the group, which has its members listed.
+/// The messages that followed each membership change, keyed by the change with its member list.
 fn changes(log: &str) -> BTreeMap<String, Vec<&str>> {
     let mut all: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let mut last = String::new();
@@ -46,7 +46,7 @@ fn changes(log: &str) -> BTreeMap<String, Vec<&str>> {
     all
 }
 
-/// The name that a library has for the loader, and its functions with their versions.
+/// A library's soname, and its functions with their symbol versions.
 fn interface(library: &Path) -> Vec<String> {
     let show =
         "readelf -d \"$0\" | grep -o 'soname: .*'; nm -D --defined-only \"$0\" | grep -o ' T .*'";
@@ -127,7 +127,7 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
         for other in &all[at + 1..] {
             for (change, mine) in one {
                 let Some(theirs) = other.get(change) else { continue };
-                // One of them may have been killed, or cut off, before it had all of them.
+                // A member may have been killed or partitioned before it received all messages.
                 let common = mine.len().min(theirs.len());
                 let differs = mine.iter().zip(theirs).position(|(mine, theirs)| mine != theirs);
                 assert_eq!(differs, None, "{change}: message {:?}", differs.map(|at| mine[at]));
@@ -142,7 +142,7 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
         "the process is told that it has left: {left}"
     );
 
-    // A program that reads only when it cannot send, and whose messages do not fit into its connection.
+    // A program that reads only when sending blocks, and whose messages exceed the connection's buffer.
     let flood = format!("{} rate 1 6000000 0.5 1", folder.path().join("group").display());
     let said = cluster.sh("node2", &flood).unwrap();
     assert!(said.starts_with("rate "), "{said}");
@@ -159,7 +159,7 @@ fn tools_of_debian_work_as_they_are() {
     follow(&cluster, &folder, "node2", "one", 10);
     cluster.wait("a group is listed", || run("cpgtool").contains("orders"));
     has(&run("cpgtool"), &["2 (10.77.0.2)"]);
-    // The package has a tool of its own in place of that one.
+    // Systole's package replaces that tool with its own.
     let ours = |line: &str| cluster.sh("node1", &format!("corosync-{line}")).unwrap();
     for line in ["cpgtool", "cpgtool -n", "cpgtool -d ,", "cpgtool -e -n -d ,"] {
         assert_eq!(ours(line), run(line), "{line}");
@@ -203,7 +203,7 @@ fn tools_of_debian_work_as_they_are() {
     notices("is now quorate");
     follow(&cluster, &folder, "node1", "one", 10);
     notices(".group is now connected");
-    // The process has no name any more when it is gone.
+    // The process name is unavailable after the process has exited.
     let said = log(&cluster, "node1", "notices");
     let connection = said.split(' ').find_map(|word| word.strip_suffix(".group")).unwrap();
     cluster.signal("node1", "group follow", Signal::SIGKILL).unwrap();
@@ -217,7 +217,7 @@ fn tools_of_debian_work_as_they_are() {
         notices.rfind("joined") > notices.rfind("left")
     });
 
-    // The daemon ends when it is asked to.
+    // The daemon exits on request.
     run("cfgtool -H");
     cluster.wait("the daemon has ended", || cluster.json("node1", "cluster status").is_err());
     cluster.sh("node2", "/usr/sbin/corosync-cfgtool -k 3").unwrap();

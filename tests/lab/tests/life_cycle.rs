@@ -1,5 +1,5 @@
-//! Real agents of promotable clones through their whole life. The software itself, not the cluster,
-//! is asked for its role, and every acknowledged write has to survive every step.
+//! The full life cycle of promotable clones with real agents. Roles are queried from the software itself, not
+//! from the cluster, and every acknowledged write must survive every step.
 
 mod drbd;
 mod postgresql;
@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Guests, Lab, LabBuilder, PATIENCE};
 
-/// Runs the daemon and restarts it after a crash, like its unit. The spare host waits until it has
-/// joined, and any host while it has the file `hold`.
+/// Runs the daemon and restarts it after a crash, like its unit. The spare host waits until it has been
+/// added, and any host waits while the file `hold` exists.
 const DAEMON: &str = "if [ $(hostname) = $SPARE ]; then
     rm -f /etc/corosync/authkey /etc/corosync/corosync.conf
     until [ -e /run/joined ]; do sleep 1; done
@@ -24,7 +24,7 @@ exec sleep 10000";
 struct Service {
     /// The primitive in the clone, and the resource that follows its promoted instance.
     resources: [&'static str; 2],
-    /// Prints something that changes with a restart or promotion; fails if nothing runs on this node.
+    /// Prints a value that changes with each restart or promotion; fails if no instance runs on this node.
     instance: String,
     /// Succeeds on the primary.
     is_primary: String,
@@ -38,13 +38,13 @@ struct Service {
     switch_over: String,
     /// The manual repair of a former primary, node1, after a switchover.
     after_switchover: String,
-    /// The same after a crash.
+    /// The manual repair after a crash.
     after_crash: String,
-    /// Whether that has to be done before the node's daemon starts.
+    /// Whether that repair must be done before the node's daemon starts.
     is_repaired_offline: bool,
-    /// The same as after a switchover, once all instances were stopped.
+    /// The manual repair after all instances were stopped.
     after_full_stop: String,
-    /// Gives a new node a replica: what to run there and on the primary before it joins.
+    /// Commands that give a new node a replica, to run on that node and on the primary before it joins.
     add_replica: Option<[String; 2]>,
 }
 
@@ -143,11 +143,11 @@ struct Life<'a> {
     service: Service,
     members: &'a [String],
     primary: &'a str,
-    /// The numbers from 1 to this one were acknowledged.
+    /// The numbers from 1 up to this one were acknowledged.
     written: u32,
 }
 
-/// Takes a service that has just been configured through the rest of its life.
+/// Takes a newly configured service through the rest of its life cycle.
 fn live(site: &Site, service: Service) {
     let members = site.cluster().nodes();
     let mut life = Life { site, service, members, primary: &members[0], written: 0 };
@@ -165,7 +165,7 @@ fn live(site: &Site, service: Service) {
 }
 
 impl<'a> Life<'a> {
-    /// Runs commands of the manual, which are written for node1, for and on `node`.
+    /// Runs commands of the manual on `node`, substituting it for node1.
     #[track_caller]
     fn follow(&self, node: &str, commands: &str) {
         self.site.must(node, &commands.replace("node1", node));
@@ -212,7 +212,7 @@ impl<'a> Life<'a> {
         self.follow(old, &self.service.after_switchover);
     }
 
-    /// The backup ends the standby of the node that was the primary then, and has missed writes since.
+    /// Restoring the backup takes the former primary out of standby, although it has missed writes since.
     fn restore(&mut self, backup: &str) {
         let (site, primary) = (self.site, self.primary);
         self.check("before the restore", self.members.len() - 2);
@@ -246,7 +246,8 @@ impl<'a> Life<'a> {
         let (site, old) = (self.site, self.primary);
         let other = site.cluster().another(&[old]);
         site.settle(old, self.members.len());
-        // The fence switches the host on again. If it rejoined before the promotion, it could win that.
+        // The fence powers the host on again. If it rejoined before the promotion, it could be promoted
+        // itself.
         site.must(old, "touch /etc/corosync/hold");
         site.cluster().power_off(old).unwrap();
         site.wait("another node is the primary", || {

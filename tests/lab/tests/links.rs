@@ -17,7 +17,7 @@ fn ring(cluster: &Cluster) -> serde_json::Value {
     cluster.json("node1", "membership").unwrap()["ring"].clone()
 }
 
-/// Drops what arrives on these ports; each link has its own.
+/// Drops incoming packets on these ports; each link has its own port.
 fn cut(cluster: &Cluster, ports: &str) {
     let rules = format!(
         "nft -f - <<'END'\ntable inet cut {{\nchain input {{ type filter hook input priority 0;\n\
@@ -57,7 +57,7 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     };
 
     cut(&cluster, "5405");
-    // The links to the two nodes are given up one after the other.
+    // The links to the two nodes are declared down one after the other.
     let lost = "! Link 0 from this node to node2 (10.77.0.2), node3";
     cluster.wait("the loss of link 0 is shown", || cluster.must("node1", "status").contains(lost));
     assert!(works(1), "the other one works");
@@ -115,7 +115,7 @@ fn a_good_link_is_used_in_place_of_a_slow_one_that_loses_much() {
     cluster.wait("the first link is used", || all_use(0));
     let before = ring(&cluster);
 
-    // Too little for the heartbeats alone, so that packets also wait in the queue.
+    // Less bandwidth than the heartbeats alone need, so that packets also queue up.
     for node in cluster.nodes() {
         cluster
             .sh(node, "tc qdisc add dev eth0 root tbf rate 400kbit burst 3k latency 60ms")

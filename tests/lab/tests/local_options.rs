@@ -1,4 +1,4 @@
-//! What the environment file of a node says about that node.
+//! Node-local options from the environment file.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use tests_lab::Cluster;
 /// The file that packages install.
 const LOGROTATE: &str = include_str!("../../../cli/systole/logrotate/systole");
 
-/// Kills the daemon of a node and starts another one; returns the name space of its process ids.
+/// Kills a node's daemon and starts a new one; returns the host's PID namespace.
 fn crash(cluster: &Cluster, node: &str) -> String {
-    // A host of the lab has process ids of its own, so it can be restarted without this machine.
+    // A lab host has its own PID namespace, so it can be rebooted without affecting this machine.
     let own = std::fs::read_link("/proc/self/ns/pid").unwrap();
     let of_host = cluster.sh(node, "readlink /proc/self/ns/pid").unwrap();
     assert_ne!(of_host.trim(), own.to_string_lossy());
@@ -51,7 +51,7 @@ fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
     cluster.wait("it runs", || places().contains("is running on: node2"));
 
     let of_host = crash(&cluster, "node2");
-    // It may be up again at once, with a new name space.
+    // The host may be up again immediately, with a new namespace.
     let is_another = || {
         let name_space = cluster.sh("node2", "readlink /proc/self/ns/pid");
         name_space.is_ok_and(|name_space| name_space != of_host)

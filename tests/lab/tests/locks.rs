@@ -1,6 +1,5 @@
-//! The distributed lock manager, with GFS2, OCFS2 and LVM, on guests with kernels of their own and
-//! shared disks. Its daemon is linked with Corosync's libraries, and has the cluster fence lost
-//! nodes.
+//! The distributed lock manager, with GFS2, OCFS2 and LVM, on guests with their own kernels and shared disks.
+//! Its daemon is linked against Corosync's libraries, and asks the cluster to fence lost nodes.
 
 use tempfile::TempDir;
 use tests_lab::{Guests, UNPACKED, client_libraries};
@@ -32,7 +31,7 @@ mountpoint -q /dev || mount -t devtmpfs new /dev
 ln -sfn /dev /dev/misc
 "#;
 
-/// Makes a fence device that says that a host is off once the test does, and starts the daemon.
+/// Creates a fence device that reports a host as off when the test signals it, and starts the daemon.
 const CONFIGURE: &str = r#"set -e
 cat >"$HA_SBIN_DIR/fence_lab" <<'END'
 #!/bin/sh
@@ -51,7 +50,7 @@ systole resource create dlm ocf:systole:process \
     op monitor interval=10s --clone
 "#;
 
-/// Has LVM use the lock manager, and do without udev.
+/// Configures LVM to use the lock manager, without udev.
 const VOLUMES: &str = r#"set -e
 modprobe -d /run/modules dm-mod
 mkdir -p "$LVM_SYSTEM_DIR" /run/lvm
@@ -64,11 +63,11 @@ END
 lvmlockd --foreground --gl-type dlm >/run/lvmlockd.log 2>&1 &
 "#;
 
-/// Has OCFS2 use the lock manager.
+/// Configures OCFS2 to use the lock manager.
 const OCFS2: &str = "modprobe -d /run/modules -a ocfs2 ocfs2_stack_user &&
 printf pcmk >/sys/fs/ocfs2/cluster_stack";
 
-/// Eight processes ask for a lock each at the moment when the kernel is told that node2 is gone.
+/// Eight processes each request a lock at the moment when the kernel is notified that node2 is lost.
 const LOCK_AT_THE_LOSS: &str = r#"perl -e '
 for $number (1 .. 8) {
     open FILE, ">", "/run/data/$number" or die;
@@ -79,7 +78,7 @@ for $number (1 .. 8) {
     exec "touch", "/run/locked.$number";
 }' >/run/perl.log 2>&1"#;
 
-/// Mounts GFS2, and keeps adding lines to a file under its lock: the number of lines before, and the host.
+/// Mounts GFS2 and keeps appending lines to a locked file: the previous line count and the host.
 const KEEP_WRITING: &str = r#"set -e
 mount -t gfs2 /dev/ubda /run/data
 perl -e '
@@ -97,10 +96,10 @@ for (;;) {
 /// Succeeds if the lock manager has never lost a node.
 const NOBODY_WAS_LOST: &str = "dlm_tool dump >/run/dump && ! grep 'nodedown [1-9]' /run/dump";
 
-/// Guests with the lock manager, and the disks `/dev/ubda` and `/dev/ubdb` in common.
+/// Guests with the lock manager, which share the disks `/dev/ubda` and `/dev/ubdb`.
 struct Hosts {
     guests: Guests,
-    /// Commands that make the programs and their libraries known.
+    /// Commands that set the search paths for the programs and their libraries.
     environment: String,
     _folder: TempDir,
 }
@@ -118,7 +117,7 @@ impl Hosts {
             let both = |name| format!("{UNPACKED}/{name}/usr/{part}:{UNPACKED}/{name}/{part}");
             PACKAGES.map(both).join(":")
         };
-        // `dlm_stonith` is in both, and that of Systole comes first, as with its package.
+        // Both directories have `dlm_stonith`, and Systole's comes first, as with its package.
         let environment = format!(
             "export LD_LIBRARY_PATH={}:{} PATH=$PATH:{} LVM_SYSTEM_DIR=/run/lvm-settings\n",
             folder.path().display(),
@@ -133,7 +132,7 @@ impl Hosts {
         hosts
     }
 
-    /// Before that, the kernel has no addresses for the nodes.
+    /// Until the lock managers are up, the kernel has no addresses for the nodes.
     fn wait_for_lock_managers(&self) {
         let count = self.nodes().len();
         let all = format!("test $(dlm_tool status | grep -c '^node [0-9] M') = {count}");
@@ -146,14 +145,14 @@ impl Hosts {
         self.guests.cluster.nodes().iter().map(String::as_str).collect()
     }
 
-    /// Stops the daemon of a node for so many seconds.
+    /// Suspends a node's daemon for `seconds`.
     fn pause(&self, node: &str, seconds: f32) {
         let script =
             format!("set -- $(pidof systole); kill -STOP $@; sleep {seconds}; kill -CONT $@");
         self.must(node, &script);
     }
 
-    /// A fenced host returns. Its lock manager may have been started before the modules were there.
+    /// Brings a fenced host back. Its lock manager may have started before the modules were loaded.
     fn bring_back(&self, node: &str) {
         self.guests.cluster.power_on(node).unwrap();
         self.guests.wait_complete();
@@ -162,7 +161,7 @@ impl Hosts {
         self.wait_for_lock_managers();
     }
 
-    /// Each of these adds further lines, with [`KEEP_WRITING`].
+    /// Waits until each of these nodes appends more lines, with [`KEEP_WRITING`].
     fn wait_for_writers(&self, nodes: &[&str]) {
         for node in nodes {
             let count = format!("grep -c {node} /run/data/log");
@@ -194,8 +193,8 @@ impl Hosts {
         self.guests.cluster.wait(what, || self.ask(node, script).is_ok());
     }
 
-    /// The lock manager has stopped all lock spaces before it took the lost node2 from the kernel. Otherwise
-    /// a request for a lock has nowhere to go in between: it is lost, or GFS2 has a kernel panic.
+    /// Asserts that the lock manager stopped all lockspaces before it removed the lost node2 from the kernel.
+    /// Otherwise a lock request in between has no destination: it is lost, or GFS2 panics the kernel.
     fn assert_locking_stopped_first(&self) {
         let log = self.must("node1", "dlm_tool dump");
         let (before, _) = log.rsplit_once("cluster node 2 removed").expect(&log);
@@ -207,8 +206,8 @@ impl Hosts {
         }
     }
 
-    /// Both have mounted the file system. A lock of one keeps the other one out, until that host is lost and
-    /// has been fenced.
+    /// Both nodes have mounted the file system. One node's lock blocks the other until the holder is lost and
+    /// fenced.
     fn share_a_file(&self) {
         self.must("node1", "echo written by node1 >/run/data/file");
         assert_eq!(self.must("node2", "cat /run/data/file"), "written by node1\n");
@@ -226,7 +225,7 @@ impl Hosts {
         self.wait("somebody else gets the lock", "node1", &format!("test -e /run/free && {lock}"));
         self.wait("no request is lost", "node1", "test $(ls /run/locked.* | wc -l) = 8");
         self.must("node1", "echo more >>/run/data/file");
-        // Leaving a lock space ends one of the daemon's connections, from within a callback.
+        // Leaving a lockspace closes one of the daemon's connections from within a callback.
         let daemon = || self.must("node1", "dlm_tool status >/dev/null && pidof dlm_controld");
         let before = daemon();
         self.must("node1", "umount /run/data");
@@ -237,14 +236,14 @@ impl Hosts {
 #[test]
 fn two_hosts_lock_and_write_one_file_system() {
     let hosts = Hosts::start("locks", 2);
-    // A lock space of its own, as programs use it.
+    // A separate lockspace, as applications use.
     hosts.on_all("dlm_tool join orders >/run/join.log 2>&1 &");
     hosts.wait("both are in the lock space", "node1", "dlm_tool ls orders | grep 'members  *1 2'");
 
     hosts.must("node1", "mkfs.gfs2 -O -K -p lock_dlm -t lab:data -j 2 -J 8 /dev/ubda");
     hosts.on_all("mount -t gfs2 /dev/ubda /run/data");
 
-    // The lock manager would have the node fenced if it heard of a pause.
+    // The lock manager would request a fence if the pause were reported to it.
     hosts.pause("node2", 0.8);
     hosts.must("node2", "systole property set cluster-recheck-interval=7min");
     hosts.on_all(NOBODY_WAS_LOST);

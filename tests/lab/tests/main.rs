@@ -1,6 +1,6 @@
-//! The end-to-end tests, one module for each subject. They are one program, as linking one for each
-//! takes minutes. All need root and Debian packages, and fail without them; `cargo xtask test --full`
-//! installs the packages and runs them.
+//! The end-to-end tests, one module per subject. They form one binary, because linking one per module takes
+//! minutes. All need root and Debian packages, and fail without them; `cargo xtask test --full` installs the
+//! packages and runs the tests.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Mistakes and full disks: the messages say what is wrong, where, and what to do, and nothing is
+//! Configuration errors and full disks: messages give the problem, its location and a remedy, and no data is
 //! lost.
 
 use std::net::Ipv4Addr;
@@ -83,7 +83,7 @@ fn a_typo_in_the_cib_and_a_missing_agent() {
     let text = cluster.must_fail("node1", "cib replace /run/bad.xml");
     println!("{text}");
     assert!(text.contains("/run/bad.xml") && text.contains("line"), "{text}");
-    // XML, but no CIB: the element, where it is, what it may be.
+    // Well-formed XML but an invalid CIB: the element, its location, and the allowed alternatives.
     for (typo, words) in [
         ("s|<primitive id=\"vip\"|<primitiv id=\"vip\"|; s|</resources>|</resources>|", "primitiv"),
         ("s|class=\"ocf\"|klass=\"ocf\"|", "klass"),
@@ -171,8 +171,8 @@ impl Drop for SmallDisk {
     }
 }
 
-/// A node with a full disk cannot store changes. It leaves in good order and logs why, cannot
-/// rejoin before there is free space, and is then updated by the others, which continue without it.
+/// A node with a full disk cannot store changes. It leaves cleanly, logs the reason, and cannot rejoin until
+/// there is free space. The other nodes continue without it and update it when it returns.
 #[test]
 fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     let lab = Cluster::lab("full", 3).build().unwrap();
@@ -201,7 +201,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     assert_eq!(cluster.owners(&watch), ["node3", new.as_str()]);
     cluster.wait("node3 has left", || cluster.consoles().contains("left the cluster"));
     assert!(cluster.fencing_of(&new, "node3").is_empty(), "nobody has to be fenced for that");
-    // It cannot start again before there is free space.
+    // The daemon cannot restart until there is free space.
     cluster.power_off("node3").unwrap();
     cluster.power_on("node3").unwrap();
     cluster.wait("node3 says at its start what is wrong", || {
@@ -236,7 +236,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     assert!(text.contains("8min"));
 }
 
-/// After `cibadmin --erase` the cluster restores what it maintains itself, the configuration can be
+/// After `cibadmin --erase`, the cluster recreates the entries that it maintains, the configuration can be
 /// restored from the history, and the cluster can be stopped.
 #[test]
 fn an_erased_cib_is_restored_as_far_as_possible() {
@@ -268,7 +268,7 @@ fn an_erased_cib_is_restored_as_far_as_possible() {
     cluster.sh("node1", &script).unwrap();
     cluster.sh("node1", "cibadmin --replace --scope configuration --xml-file /tmp/c.xml").unwrap();
     cluster.wait("what is restored is started", || held() == 1);
-    // A cluster whose CIB was just erased can be stopped in good order.
+    // A cluster whose CIB was just erased can be stopped cleanly.
     cluster.sh("node2", "cibadmin --erase --force").unwrap();
     for node in cluster.nodes() {
         cluster.ok(node, "cluster stop").unwrap();

@@ -27,10 +27,10 @@ const SITE: &str = r#"<configuration>
   </constraints>
 </configuration>"#;
 
-/// The status on a terminal: what is selected is explained and changed, and in the end the terminal is as
-/// it was.
+/// The terminal status view: the selected item can be explained and changed, and the terminal is restored on
+/// exit.
 fn watch(cluster: &Cluster) {
-    // A signal ends it as well.
+    // A signal also exits the view.
     let script = "stty -a >/run/before; systole status --watch; echo $? >/run/status; stty -a >/run/after; \
                   timeout --foreground 1 systole status --watch; stty -a >/run/killed; touch /run/ended";
     let terminal = Terminal::open(cluster, "node1", script);
@@ -110,7 +110,7 @@ fn a_configuration_is_applied_explained_and_watched() {
     assert!(wrong.contains("primitiv"), "{wrong}");
     assert!(cluster.must("node1", "apply /run/site.xml --yes").contains("Already up to date"));
 
-    // What somebody else changes while the text is edited is not overwritten.
+    // A concurrent change during editing is not overwritten.
     let editor = "systole constraint delete one-home; sed -i s/score=100/score=50/ $1";
     put(&cluster, "node1", "/run/editor", editor);
     let edited = "EDITOR='sh /run/editor' systole edit --yes 2>&1; echo status $?";
@@ -125,7 +125,7 @@ fn a_configuration_is_applied_explained_and_watched() {
     watch(&cluster);
 }
 
-/// The CIB shows nothing left to do here: only the DC knows that a plan is due.
+/// The CIB shows no pending work here: only the DC knows that a plan is due.
 #[test]
 fn waiting_includes_a_plan_that_is_due() {
     let cluster = Cluster::start("barrier", 2);
@@ -153,7 +153,7 @@ fn commands_wait_for_what_they_cause() {
     };
     let home = runs_on().expect("it has been waited for");
     cluster.must("node2", "resource restart one");
-    // Whoever restarts it may not live to start it again.
+    // The client may be killed between the stop and the start.
     cluster.must("node1", "resource create slow ocf:systole:dummy op_sleep=2 --wait=60");
     let killed = "systole resource restart slow --timeout 6 & \
         until systole cib show resources | grep -q slow-restart; do sleep 0.1; done; kill -9 $!";
@@ -170,7 +170,7 @@ fn commands_wait_for_what_they_cause() {
     assert!(cluster.must("node2", "constraint list one").contains("date lt "));
     cluster.must("node1", "resource clear one --wait=60");
 
-    // A node that cannot be emptied does not stay in standby, if that is wanted.
+    // On request, a node that cannot be drained does not stay in standby.
     let full = runs_on().expect("it has been waited for");
     cluster.must("node1", "resource unmanage one --wait=60");
     let kept = cluster.must_fail("node1", &format!("node standby {full} --wait=60 --or-undo"));
@@ -178,7 +178,7 @@ fn commands_wait_for_what_they_cause() {
     assert!(!cluster.must("node1", "status").contains("standby"));
     cluster.must("node1", "resource manage one --wait=60");
 
-    // A start that fails is told, and counted.
+    // A failed start is reported and counted.
     let failed = cluster.must_fail(
         "node1",
         &format!("resource create bad ocf:systole:dummy fail_start_on={home},{next} --wait=60"),
@@ -190,7 +190,7 @@ fn commands_wait_for_what_they_cause() {
     assert!(cluster.must("node1", "quorum status").contains("has quorum"));
 }
 
-/// Where the instances of a clone run, and where one is promoted.
+/// The nodes that run instances of a clone, and the nodes with a promoted instance.
 fn instances(cluster: &Cluster, clone: &str) -> (Vec<String>, Vec<String>) {
     let status = cluster.json("node1", "status").unwrap();
     let all = status["resources"].as_array().unwrap().iter().find(|r| r["id"] == clone).unwrap();
@@ -217,16 +217,16 @@ fn a_clone_is_restarted_one_instance_after_the_other() {
     let mut times: Vec<u64> = times.map(|time| time.parse().unwrap()).collect();
     times.sort();
     assert_eq!(times.len(), 3, "{starts}");
-    // Each start comes after the start and the stop of the others.
+    // Restarts do not overlap: starts are at least a stop and a start apart.
     assert!(times.windows(2).all(|pair| pair[1] - pair[0] >= 2), "{times:?}");
 
-    // What could not be stopped is told before anything is done.
+    // Instances that cannot be stopped are reported before any change is made.
     cluster.must("node1", "node maintenance node3 --wait=60");
     let refused = cluster.must_fail("node1", "resource restart web --rolling");
     assert!(refused.contains("not managed on node3"), "{refused}");
     cluster.must("node1", "node unmaintenance node3 --wait=60");
 
-    // The others go on if one does not return.
+    // The other instances keep running if one fails to restart.
     cluster.must("node1", "resource update web fail_start_on=node2 --wait=60");
     let failed = cluster.must_fail("node1", "resource restart web-clone --rolling");
     assert!(failed.contains("stopped at node2") && failed.contains("web_start_0"), "{failed}");
@@ -243,7 +243,7 @@ fn a_clone_is_restarted_one_instance_after_the_other() {
     assert_ne!(now, promoted, "another one was promoted meanwhile");
 }
 
-/// Has a node go into standby, which waits until this command has been run.
+/// Puts a node in standby, which blocks until this command has run.
 fn standby_waits_for(cluster: &Cluster, node: &str, command: &str) {
     let script = format!(
         "rm -f /run/told; systole node standby {node} --wait=50 2>/run/told & \
@@ -270,7 +270,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
     assert_eq!(instances(&cluster, "web-clone").0, ["node1", "node3"]);
     cluster.must("node1", "node unstandby node2 --wait=60");
 
-    // Of two at the same moment, one is refused.
+    // Of two concurrent requests, one is rejected.
     let both = "systole node standby node2 & first=$!; systole node standby node3 & second=$!; \
                 wait $first; status=$?; wait $second; echo $status $?";
     let both = cluster.sh("node1", both).unwrap();
@@ -295,7 +295,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
     }
     let other = cluster.must_fail("node1", "resource hold db --for 10m --reason import");
     assert!(other.contains("root: backup"), "{other}");
-    // It is recovered all the same.
+    // The held resource is still recovered.
     cluster.sh("node1", &format!("crm_resource --fail --resource db --node {held_on}")).unwrap();
     cluster.wait("its failure is counted", || {
         cluster.must("node1", "resource failcount db").contains("db on")
@@ -311,7 +311,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
     cluster.must("node1", "resource move db --force --wait=60");
     assert_ne!(home(), held_on);
 
-    // What 'release' cannot end is named with the command that does.
+    // For a hold that 'release' cannot remove, the message gives the command that can.
     cluster.must("node1", "node attribute node1 hold-web=true");
     let told = cluster.must("node2", "status");
     assert!(told.contains("hold-web of node node1 has no effect"), "{told}");
@@ -323,7 +323,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
     cluster.must("node1", "cluster stop --force");
 }
 
-/// Those that need no cluster are checked in `cli/systole/tests/json.rs`.
+/// Verbs that need no cluster are checked in `cli/systole/tests/json.rs`.
 #[test]
 fn results_of_a_running_cluster_are_as_the_schema_says() {
     let cluster = Cluster::start("results", 2);
@@ -355,7 +355,7 @@ fn results_of_a_running_cluster_are_as_the_schema_says() {
     cluster.sh("node1", "echo sesame | systole secret set one fake").unwrap();
     assert_eq!(check("secret get one fake")["value"], "sesame");
     check("support-bundle /run/bundle --here");
-    // It waits for the new node, which does not come.
+    // The command waits for the new node, which never joins.
     let add = "systole --json cluster node add node3 10.77.0.3 >/run/token & \
                until grep -q token /run/token; do sleep 0.1; done; kill $!; wait; cat /run/token";
     let token = cluster.sh("node1", add).unwrap();
@@ -367,7 +367,7 @@ fn results_of_a_running_cluster_are_as_the_schema_says() {
     }
     let find = |kind: &str| {
         let entries = check("history list");
-        // Only the DC of that time can replay a transition.
+        // Only the node that was the DC can replay a transition.
         let is_ours =
             |entry: &serde_json::Value| entry["dc"] == "node1" && entry["input"].is_string();
         let mut all = entries.as_array().unwrap().iter().filter(|entry| entry["kind"] == kind);
@@ -385,7 +385,7 @@ fn results_of_a_running_cluster_are_as_the_schema_says() {
     for words in ["history compare 0.1", "stonith history"] {
         check(words);
     }
-    // Nothing says when it has subscribed.
+    // The command does not signal when it has subscribed.
     let events = "systole --json cluster watch >/run/events & n=0; \
                   until grep -q /crm_config/ /run/events; do n=$((n + 1)); \
                   systole property set cluster-recheck-interval=${n}min; done; \

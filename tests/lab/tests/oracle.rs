@@ -1,14 +1,14 @@
-//! Agents see what they see under Pacemaker: the scenarios of `tests/oracle` on real daemons.
+//! Agents get the same calls as under Pacemaker: the scenarios of `tests/oracle` on real daemons.
 
 use std::sync::Mutex;
 
 use tests_lab::{Daemons, Recorded};
 use tests_oracle::File;
 
-/// Scenarios mostly wait, so several clusters play them at the same time.
+/// Scenarios mostly wait, so several clusters run them concurrently.
 const CLUSTERS: usize = 4;
 
-/// Plays all scenarios, and passes each file with its transcript to `judge`.
+/// Runs all scenarios, and passes each file with its transcript to `judge`.
 fn play_all(daemons: Daemons, judge: impl Fn(File, String) -> Result<(), String> + Sync) {
     let files = File::all();
     let clusters = CLUSTERS.min(files.len());
@@ -27,7 +27,7 @@ fn play_all(daemons: Daemons, judge: impl Fn(File, String) -> Result<(), String>
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// With `RECORD=1`, Pacemaker plays the scenarios instead, and its transcripts are stored.
+/// With `RECORD=1`, Pacemaker runs the scenarios instead, and its transcripts are stored.
 #[test]
 fn agents_see_what_they_see_under_pacemaker() {
     if std::env::var_os("RECORD").is_some() {

@@ -3,7 +3,7 @@
 use tests_lab::{Bmc, Cluster, Lab, LabBuilder};
 
 const AGENTS: &str = "/usr/lib/ocf/resource.d/lab";
-/// The action named in `/run/hang` waits for a child in another process group, once. Each call notes
+/// The action named in `/run/hang` waits for a child in another process group, once. Each call records
 /// whether that child is alive. The service is a process that `start` leaves in the agent's group.
 const AGENT: &str = r#"#!/bin/sh
 alive() { [ -s "$1" ] && ps -o stat= -p "$(cat "$1")" | grep -qv Z; }
@@ -47,7 +47,7 @@ fn start(lab: LabBuilder) -> Cluster {
     cluster
 }
 
-/// Has `action` hang on `host` when `verb` causes it.
+/// Makes `action` hang on `host` when `verb` triggers it.
 fn hang(cluster: &Cluster, host: &str, action: &str, verb: &str) {
     cluster.sh(host, &format!("rm -f /run/child; echo {action} >/run/hang")).unwrap();
     cluster.must("node1", verb);
@@ -60,7 +60,7 @@ fn kill_daemon(cluster: &Cluster, host: &str) {
     cluster.sh(host, CHILD_IS_ALIVE).expect("the child outlives the daemon");
 }
 
-/// The next daemon has called the agent, but only after the child had exited.
+/// Asserts that the next daemon called the agent only after the child had exited.
 #[track_caller]
 fn assert_killed_first(cluster: &Cluster, host: &str) {
     cluster.wait("the agent is called", || cluster.sh(host, "test -s /run/calls").is_ok());
@@ -134,7 +134,7 @@ fn a_remote_daemon_kills_the_children_of_an_interrupted_start() {
     assert_killed_first(&cluster, "far");
 }
 
-/// A process in a frozen version 1 control group ignores SIGKILL, like one that waits for a disk.
+/// A process in a frozen cgroup v1 ignores SIGKILL, like a process that is blocked on disk I/O.
 struct Frozen<'a>(&'a Cluster, String);
 
 impl Frozen<'_> {

@@ -1,5 +1,5 @@
-//! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`,
-//! upgraded under a running address, removed and purged; and a cluster that `pcs` makes on them.
+//! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`, upgraded
+//! while an address is running, removed and purged. Also a cluster that `pcs` creates on them.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use std::time::Duration;
 use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Lab, UNPACKED, commands, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-/// What belongs to the cluster and not to the package.
+/// Checks the files that belong to the cluster, not to the package.
 const KEPT: &str = "test -s /etc/corosync/corosync.conf && test -s /var/lib/pacemaker/cib/cib.xml";
 
-/// Packs the program under test as this version, for Debian and as RPM.
+/// Builds Debian and RPM packages of the program under test, with this version.
 fn pack(version: &str, to: &Path) {
     let program = systole();
     let profile = program.parent().unwrap();
@@ -25,8 +25,8 @@ fn pack(version: &str, to: &Path) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// The directory with the packages of versions 1.0 and 1.1. Packing takes long, so the processes of one nextest
-/// run share them.
+/// The directory with the packages of versions 1.0 and 1.1. Packaging is slow, so the processes of one
+/// nextest run share them.
 fn packages() -> &'static Path {
     static MADE: OnceLock<PathBuf> = OnceLock::new();
     MADE.get_or_init(|| {
@@ -49,7 +49,7 @@ fn packages() -> &'static Path {
     })
 }
 
-/// Powers the hosts on, and waits until systemd has started them.
+/// Powers the hosts on and waits until systemd has booted.
 fn boot(lab: Lab) -> Cluster {
     let cluster = Cluster::of(lab);
     cluster.power_on_nodes().unwrap();
@@ -58,7 +58,7 @@ fn boot(lab: Lab) -> Cluster {
     cluster
 }
 
-/// The states of these packages, in dpkg's words.
+/// The dpkg states of these packages.
 fn states(cluster: &Cluster, node: &str, packages: &str) -> Vec<String> {
     let ask = format!("dpkg-query -W -f '${{db:Status-Status}}\\n' {packages}");
     cluster.sh(node, &ask).unwrap().lines().map(str::to_owned).collect()
@@ -68,7 +68,7 @@ fn daemon(cluster: &Cluster, node: &str) -> String {
     cluster.sh(node, "systemctl show --property MainPID --value systole").unwrap()
 }
 
-/// Installs the package in place of Corosync's, which keeps what depends on it and starts nothing.
+/// Installs the package in place of Corosync's. This keeps dependent packages and starts no service.
 fn install(cluster: &Cluster, node: &str) {
     let packages = format!("{}/systole_1.0-1_*.deb", packages().display());
     let said = cluster.sh(node, &format!("dpkg -i {packages} 2>&1")).unwrap();
@@ -125,14 +125,13 @@ fn a_cluster_is_installed_upgraded_and_removed() {
          >/etc/ssh/ssh_config.d/lab.conf"
     );
     cluster.sh("node1", &trust).unwrap();
-    // As the README says: one command makes the cluster. The example that Corosync's package has left is
-    // replaced.
+    // As in the README, one command creates the cluster. It replaces the example left by Corosync's package.
     let [first, second] = ["node1", "node2"].map(|node| cluster.bmc_address(node).unwrap());
     let device = format!(
         "node1 fence_systole_ipmi ip={first} username={BMC_USER} password={BMC_PASSWORD} lanplus=1 cipher=3"
     );
     cluster.sh("node1", &format!("echo '{device}' >/run/fences")).unwrap();
-    // A terminal, on which it asks for the other device. The first password is wrong.
+    // On a terminal, the command prompts for the other device. The first password is wrong.
     let wrong = format!("fence_systole_ipmi\n{second}\n{BMC_USER}\nwrong\nlanplus=1 cipher=3\n");
     let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
     let setup = format!(
@@ -148,12 +147,12 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     cluster.wait("node2 has left", || {
         cluster.sh("node2", "systemctl is-active systole | grep -x inactive").is_ok()
     });
-    // Without it, systemd skips the unit, and reports success.
+    // Without `corosync.conf`, systemd skips the unit and reports success.
     let start = "mv /etc/corosync/corosync.conf /run; systole cluster start 2>&1; \
                  mv /run/corosync.conf /etc/corosync";
     let said = cluster.sh("node2", start).unwrap();
     assert!(said.contains("systemd has not started systole.service"), "{said}");
-    // The daemon does what `sbd` would do, which is therefore not started with it.
+    // The daemon replaces `sbd`, which is therefore not started with it.
     let sbd = format!("cp {UNPACKED}/sbd/lib/systemd/system/sbd.service /usr/lib/systemd/system");
     cluster.sh("node2", &format!("{sbd} && systemctl enable sbd")).unwrap();
     // `pcs` uses the units of Corosync and Pacemaker.
@@ -175,7 +174,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     for part in ["Online: [ node1 node2 ]", "vip", "corosync: active/", "pacemaker: active/"] {
         assert!(seen.contains(part), "{part}: {seen}");
     }
-    // Debian's libraries are still installed, but its programs get ours.
+    // Debian's libraries are still installed, but its programs load ours.
     let notifyd = "exec corosync-notifyd -f -o >/run/notices 2>&1";
     cluster.spawn("node1", &["sh", "-c", notifyd]).unwrap();
     let is_told = || cluster.sh("node1", "grep 'is now quorate' /run/notices").is_ok();
@@ -184,7 +183,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     assert!(cluster.sh("node1", "corosync-cpgtool").unwrap().starts_with("Group Name"));
     web_server(&cluster);
 
-    // The address does not even notice an upgrade.
+    // An upgrade does not interrupt the address.
     let before = daemon(&cluster, &first);
     let upgrade = format!("dpkg -i {}/systole_1.1-1_*.deb 2>&1", packages().display());
     let said = cluster.sh(&first, &upgrade).unwrap();
@@ -195,7 +194,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     cluster.settle();
     assert_eq!(cluster.owner(&watch).as_ref(), Some(&first), "built-in agents still run");
 
-    // The node leaves in good order before the files are gone.
+    // The node leaves cleanly before the files are removed.
     cluster.sh(&first, "dpkg -r systole corosync-notifyd corosync-qdevice crmsh").unwrap();
     let second = cluster.another(&[&first]).to_owned();
     cluster.wait("the address has moved", || cluster.owner(&watch).as_ref() == Some(&second));
@@ -207,11 +206,11 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     assert_eq!(cluster.sh(&first, left).unwrap(), "");
 }
 
-/// What a system consists of, without notes about packages, logs and backups of the lists of users.
+/// Lists a system's files, except for package metadata, logs and backups of the user databases.
 const FILES: &str = "find /etc /usr /var \\( -path /var/lib/dpkg -o -path /var/cache -o -path /var/log \\) \
     -prune -o ! -type d ! -name '*-' ! -name .pwd.lock -print | sort";
 
-/// Makes a Debian with nothing but what this package depends on, and D-Bus.
+/// Creates a minimal Debian with only this package's dependencies and D-Bus.
 fn make_debian(package: &str, folder: &Path) {
     let make = format!(
         "depends=$(dpkg-deb --field {package} Depends | sed 's/ ([^)]*)//g; s/ //g') && \
@@ -235,7 +234,7 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     run(&format!("{FILES} >/run/before"));
 
     run(&format!("dpkg -i {}", package("1.0")));
-    // It complains that there is no fence device.
+    // Setup warns that there is no fence device.
     run("systole cluster setup lab node1=10.77.0.1 </dev/null || systole status");
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.make_vip("vip", VIP, "");
@@ -247,7 +246,7 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     assert_eq!(daemon(&cluster, "node1"), before);
     assert_eq!(cluster.owners(&watch), ["node1"]);
 
-    // It could also be the witness of another cluster, on port 5403.
+    // The host can also be the witness of another cluster, on port 5403.
     run(&commands(include_str!("../../../manual/src/two-nodes.md"), 2));
     let listens = "grep -q ':151B ' /proc/net/tcp /proc/net/tcp6";
     cluster.wait("the witness listens", || cluster.sh("node1", listens).is_ok());
@@ -262,13 +261,13 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     assert_eq!(run(&format!("ls -d {folders} 2>/dev/null; true")), "", "folders are left");
 }
 
-/// This is Debian's `rpm`, which does not know what the host has.
+/// This uses Debian's `rpm`, which does not know the host's installed packages.
 #[test]
 fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
     let lab = Lab::builder("rpm", 1).packages().build().expect("a lab (root, systemd, dbus)");
     let cluster = boot(lab);
     let rpm = |words: &str| {
-        // Debian has the database in the user's folder, which is that of this machine.
+        // Debian keeps the RPM database in the user's home directory, which is shared with this machine.
         let folder = packages().display();
         let script = format!("cd {folder} && rpm --dbpath /run/rpm --nodeps {words}");
         cluster.sh("node1", &script).unwrap();
@@ -278,7 +277,7 @@ fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
     // The host could also be a remote node.
     let remote = "systemctl start pacemaker_remote && systemctl stop systole-remote";
     cluster.sh("node1", remote).unwrap();
-    // With --json, nobody is asked for a fence device, even on a terminal.
+    // With --json, there is no prompt for a fence device, even on a terminal.
     let setup = "echo none | script --quiet --command 'systole --json cluster setup lab node1=10.77.0.1' \
                  /dev/null; systole status";
     let said = cluster.sh("node1", setup).unwrap();
@@ -301,7 +300,7 @@ fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
     cluster.sh("node1", left).unwrap();
 }
 
-/// Corosync is that of Debian, with its own unit.
+/// Corosync is Debian's, with its own unit.
 #[test]
 fn one_package_replaces_only_pacemaker() {
     let unit = std::fs::read_to_string("/lib/systemd/system/corosync.service").unwrap();
@@ -329,7 +328,7 @@ fn one_package_replaces_only_pacemaker() {
     run("systemctl is-active corosync && test -s /etc/corosync/corosync.conf");
 }
 
-/// Needs the package `lintian`, which brings sixty others.
+/// Needs the package `lintian`, which pulls in sixty others.
 #[test]
 fn lintian_finds_no_errors() {
     let mut lintian = Command::new("lintian");
@@ -347,10 +346,10 @@ fn lintian_finds_no_errors() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&said));
 }
 
-/// What an administrator does who has `pcs` alone: it asks `pcsd` on each host.
+/// Administration with only `pcs`, which calls `pcsd` on each host.
 ///
-/// `pk12util`, with which `pcs` moves the certificate of the cluster, derives keys in 600,000 rounds. That
-/// takes 5 s of processor time for each file, so a busy machine needs more than the usual time limits.
+/// `pcs` transfers the cluster's certificate with `pk12util`, which derives keys in 600,000 rounds. That
+/// takes 5 s of CPU time per file, so a busy machine needs longer timeouts than usual.
 #[test]
 fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
     const WITNESS: &str = "node3";
@@ -375,7 +374,7 @@ fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
                     let unit = format!("{UNPACKED}/sbd/lib/systemd/system/sbd.service");
                     run(node, &format!("cp {unit} /usr/lib/systemd/system"));
                 }
-                // An installation would compile all of it first.
+                // An installation would precompile the sources.
                 let files = format!("tar -C {UNPACKED}/pcs -c lib usr etc var");
                 run(node, &format!("{files} | tar -C / -x --keep-directory-symlink"));
                 run(node, "chmod 700 /var/lib/pcsd && systemctl daemon-reload");
@@ -399,7 +398,7 @@ fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
     pcs("cluster enable --all");
     assert_eq!(states("is-enabled"), ["enabled\n", "enabled\n"]);
 
-    // With the certificates that `pcs` makes.
+    // With the certificates that `pcs` generates.
     run(WITNESS, "pcs qdevice enable net && pcs qdevice start net");
     pcs(&format!(
         "quorum device add model net host={WITNESS} algorithm=ffsplit --request-timeout=300"
@@ -433,7 +432,7 @@ fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
 
     pcs("stonith sbd enable watchdog=/dev/watchdog --no-watchdog-validation");
     pcs("cluster start --all --wait=60");
-    // In a container, that is as far as it goes.
+    // In a container, the watchdog cannot be tested further.
     let reason = "/dev/watchdog is not used: it would restart the whole machine";
     on_both(&format!("grep '{reason}' /var/log/pacemaker/pacemaker.log"));
     assert!(pcs("stonith sbd config").contains("node1: /dev/watchdog"));

@@ -1,5 +1,5 @@
-//! The commands on the manual's general pages: how to look, to change, and to do so without a
-//! cluster. Needs Pacemaker's agents.
+//! The commands on the manual's general pages: inspecting and changing a cluster, also offline. Needs
+//! Pacemaker's agents.
 
 use tests_lab::{Cluster, commands};
 
@@ -13,7 +13,7 @@ fn the_commands_on_general_pages_work() {
         cluster.must("node1", &format!("resource create {id} ocf:systole:dummy --wait=60"));
     }
     let follow = |page: &str, number: usize| {
-        // Nobody can be asked here, and a look that finds changes to make says so by its exit status.
+        // There is no terminal for prompts, and a dry run that finds changes has a nonzero exit status.
         let block = commands(page, number).replace("systole apply", "systole apply --yes");
         let block = block.replace("systole edit", "EDITOR=true systole edit");
         let lines = block.lines().map(|line| format!("{line} || test $? = 10\n"));

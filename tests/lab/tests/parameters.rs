@@ -113,7 +113,7 @@ fn a_changed_address_replaces_the_old_one_and_a_deleted_one_is_gone() {
             assert_eq!(cluster.wait_owner(&watch, None), owner);
         }
 
-        // Several changes, faster than the cluster can carry them out.
+        // Several changes, faster than the cluster can apply them.
         for number in 103..113 {
             let set = if number % 2 == 0 { set_with_tool } else { set_with_verb };
             set(&cluster, number);

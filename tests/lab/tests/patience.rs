@@ -11,7 +11,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 #[test]
 fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
-    // Long enough for a busy machine to look at the cluster in the meantime.
+    // Long enough to inspect the cluster in the meantime, even on a busy machine.
     let lab = Lab::cluster_with("patience", 3, "token: 20000\n").bmc(Bmc::IpmiSim);
     let cluster = Cluster::start_lab(lab.build().unwrap());
     cluster.make_fence_devices();
@@ -39,12 +39,13 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     assert!(cluster.fenced(since).is_empty());
     for (node, verb) in [(&owner, "membership"), (&owner, "history list"), (&other, "history list")]
     {
-        // A busy machine may have paused it before, too.
+        // A busy machine may have caused earlier pauses too.
         cluster.wait_says(node, verb, &format!("{owner} went missing; it was back after"));
     }
     assert_eq!(cluster.owners(&watch), [owner.as_str()]);
 
-    // With evidence, nobody waits. The node stays away, so that every verb reports it.
+    // With evidence of the failure, there is no grace period. The node stays off, so that every verb reports
+    // it.
     cluster.must(&other, "property set stonith-action=off");
     cluster.settle();
     cluster.power_off(&owner).unwrap();

@@ -7,7 +7,7 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, UNPACKED};
 
 /// The programs start slowly, and some commands wait for the cluster.
 const LONG: Duration = Duration::from_secs(180);
-/// Loads `pcs` once, and runs each line as a process of its own. Ends at the first that fails.
+/// Loads `pcs` once, and runs each line in a separate process. Stops at the first failure.
 const MANY_PCS: &str = r#"
 import os, shlex, sys
 from pcs import app
@@ -53,14 +53,14 @@ impl Peers {
         lines.iter().for_each(|line| drop(self.ok(line)));
     }
 
-    /// Has one `crm` carry out all of these lines, as starting it takes longer than most of them.
+    /// Runs all lines in one `crm` process, because its startup takes longer than most commands.
     #[track_caller]
     fn crm(&self, lines: &[&str]) {
         let lines = lines.join("\n");
         self.ok(&format!("cat >/run/lines <<'END'\n{lines}\nEND\ncrm -f /run/lines"));
     }
 
-    /// Has one `pcs` carry out all of these lines, as starting it takes longer than most of them.
+    /// Runs all lines with one `pcs` startup, which takes longer than most commands.
     #[track_caller]
     fn pcs(&self, lines: &[&str]) {
         let words = [&["/usr/bin/python3", "-Es", "-c", MANY_PCS], lines].concat();
@@ -131,7 +131,7 @@ fn crm_works() {
     peers.wait_on("p1", "node2");
     peers.wait_on("p3", "node2");
     peers.says("crm configure show", "colocation col1 inf: p3 g1");
-    // Everything that it shows is imported, to no effect on the resources.
+    // The whole output of `crm configure show` is imported without affecting the resources.
     let import = "crm configure show >/run/shown.crm && systole import /run/shown.crm --yes";
     let said = peers.ok(import);
     assert!(said.contains("No resource will be moved") && !said.contains("left out"), "{said}");
@@ -201,7 +201,7 @@ fn crm_resources(peers: &Peers) {
         "resource refresh p3",
         "resource restart p3",
     ]);
-    // Once `crm` itself has changed a resource, it no longer looks at what others change.
+    // Once `crm` has changed a resource itself, it no longer sees external changes.
     peers.crm(&[
         "resource promote ms1",
         "resource demote ms1",
@@ -429,7 +429,7 @@ fn programs_for_monitoring_read_the_tools() {
         "configure location l r 100: node2",
     ]);
     peers.wait_on("r", "node2");
-    // It has a place as soon as its start has begun.
+    // A resource has a location as soon as its start begins, so wait for the start to finish.
     peers.cluster.settle();
     let exporter = format!("{UNPACKED}/prometheus-hacluster-exporter/usr/bin/ha_cluster_exporter");
     peers.ok(&format!("{exporter} >/run/exporter.log 2>&1 &"));
@@ -460,7 +460,7 @@ fn programs_for_monitoring_read_the_tools() {
     performance_co_pilot_reads_the_tools(&peers);
 }
 
-/// Has the plug-in of Performance Co-Pilot for clusters read these metrics, without its daemon.
+/// Runs the cluster plug-in of Performance Co-Pilot on these metrics, without its daemon.
 const PCP: &str = r#"cd $UNPACKED/pcp/usr/lib/pcp/pmdas/hacluster
 export LD_LIBRARY_PATH=$UNPACKED/libpcp3/usr/lib:$UNPACKED/libpcp-pmda3/usr/lib
 export PCP_CONF=$UNPACKED/pcp-conf/etc/pcp.conf PCP_BINADM_DIR=$UNPACKED/pcp/usr/lib/pcp/bin
@@ -468,7 +468,7 @@ grep -v stdpmid root >/run/names
 $UNPACKED/pcp/usr/bin/pminfo -f -L -K clear -K add,155,$PWD/pmda_hacluster.so,hacluster_init \
     -n /run/names"#;
 
-/// It finds the attributes of `crm_mon -X` by their position.
+/// The plug-in parses the attributes of `crm_mon -X` by position.
 fn performance_co_pilot_reads_the_tools(peers: &Peers) {
     for (metric, expected) in [
         ("pacemaker.nodes.status.online", r#""node3"] value 1"#),

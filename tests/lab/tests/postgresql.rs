@@ -1,4 +1,4 @@
-//! The primary of a database loses its power while a client inserts rows. Needs postgresql-15 and
+//! The primary of a database loses power while a client inserts rows. Needs postgresql-15 and
 //! resource-agents.
 
 use tests_lab::Postgresql;

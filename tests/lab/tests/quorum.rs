@@ -8,8 +8,7 @@ use tests_lab::{Bmc, Cluster, Lab, PATIENCE};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
-/// If no partition has quorum, resources are stopped and nobody is fenced, until the network
-/// recovers.
+/// If no partition has quorum, resources are stopped and no node is fenced until the network recovers.
 #[test]
 fn three_partitions_without_quorum_stop_resources_and_fence_nobody() {
     let cluster = Cluster::start("parts", 3);
@@ -80,8 +79,8 @@ fn two_nodes() {
     assert!(cluster.fenced(since).is_empty());
     let flags = cluster.json("node1", "cluster status").unwrap()["flags"].to_string();
     assert!(flags.contains("WaitForAll"), "{flags}");
-    // Like `crm_mon`, the status succeeds without quorum; like `corosync-quorumtool`, the
-    // membership's does not.
+    // Without quorum, `status` succeeds like `crm_mon`, and `cluster status` fails like
+    // `corosync-quorumtool`.
     let line = ["systole", "cluster", "status"];
     let output = cluster.exec("node1", &line, PATIENCE).unwrap();
     assert_eq!(output.code(), Some(106), "{}", output.stderr);

@@ -1,4 +1,4 @@
-//! Fencing is known to work before it is needed.
+//! Fence devices are verified before they are needed.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// A device has to fail twice, with a pause in between, from each node.
 const NOTICE: Duration = Duration::from_secs(90);
 
-/// What the others say about the fence devices of a node.
+/// The fence readiness of a node, as reported by the other nodes.
 fn ready(cluster: &Cluster, node: &str) -> String {
     let status = cluster.json("node1", "status").unwrap_or_default();
     let mut nodes = status["nodes"].as_array().into_iter().flatten();
@@ -81,7 +81,7 @@ fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
     let owner = cluster.wait_owner(&watch, None);
     let other = cluster.another(&[&owner]).to_owned();
     let due = |node: &str| {
-        // The exit status tells that one is overdue.
+        // The exit status indicates an overdue drill.
         let list = cluster.sh(&other, "systole stonith drill || test $? = 190").unwrap();
         list.lines().find(|line| line.starts_with(node)).unwrap().contains("overdue")
     };

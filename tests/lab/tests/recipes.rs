@@ -1,6 +1,6 @@
-//! Recipes and other pages of the manual, with the commands that are there. Those for PostgreSQL
-//! and containers are run by `postgresql` and `container`, some for emergencies, a witness and the
-//! journal by `running`, `witness` and `journal`, and those of general pages by `pages`.
+//! Runs the commands in the manual's recipes and other pages. The PostgreSQL and container recipes are run by
+//! `postgresql` and `container`; some commands for emergencies, a witness and the journal by `running`,
+//! `witness` and `journal`; and the general pages by `pages`.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,7 +14,7 @@ use tests_lab::{
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 
-/// The node on which this command succeeds, once there is one.
+/// Waits until this command succeeds on a node, and returns the node.
 #[track_caller]
 fn wait_home<'a>(cluster: &'a Cluster, what: &str, command: &str) -> &'a str {
     let mut home = None;
@@ -38,7 +38,7 @@ fn begin(lab: Lab) -> Cluster {
     let booted = |node: &String| cluster.sh(node, "systemctl is-active default.target").is_ok();
     cluster.wait("the hosts are up", || cluster.nodes().iter().all(booted));
 
-    // Without a terminal, it does not ask for fence devices.
+    // Without a terminal, setup does not prompt for fence devices.
     let setup = format!("({}) </dev/null >/run/setup 2>&1; touch /run/ended", commands(page, 1));
     cluster.spawn("node1", &["sh", "-c", &setup]).unwrap();
     let mut token = String::new();
@@ -66,12 +66,12 @@ fn begin(lab: Lab) -> Cluster {
     cluster
 }
 
-/// What other pages do with a resource called `database` and its cluster, as far as nothing has to fail first.
+/// Runs the commands of other pages on the resource `database`, except those that require a prior failure.
 fn look_around(cluster: &Cluster) {
     let follow = |page: &str, numbers: &[usize]| {
         for number in numbers {
             let block = commands(page, *number).replace("web", "database");
-            // Nodes with nothing but a BMC can be fenced with reservations.
+            // The audit passes with warnings for nodes that only have a BMC.
             let accepted = |line: &str| match line.contains("stonith audit") {
                 true => format!("{line} || test $? = 190\n"),
                 false => format!("{line}\n"),
@@ -99,7 +99,7 @@ fn look_around(cluster: &Cluster) {
     assert!(cluster.follow(dc, &replay).contains("The plan is identical"));
 }
 
-/// nginx is a unit of the hosts, and then a resource with an agent of its own.
+/// nginx first runs as a systemd unit, then as a resource with its own agent.
 #[test]
 fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     let (address, server) = (
@@ -150,8 +150,7 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     });
 }
 
-/// The BMC with Redfish passes commands on to those of the lab. The power strips do not answer, and nobody needs
-/// them.
+/// The Redfish BMC forwards commands to the lab's BMCs. The power strips do not respond and are never needed.
 #[test]
 fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
     let page = include_str!("../../../manual/src/fencing.md");
@@ -268,14 +267,14 @@ fn an_iscsi_target_moves_with_its_disk_and_its_address() {
 const EMPTY: &str = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0">
 <configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>"#;
 
-/// In a guest, as this machine's kernel has no NFS server. Starting a program takes long there, so the
-/// configuration is made outside, and only the first monitors are run.
+/// Runs in a guest, because this machine's kernel has no NFS server. Process startup is slow there, so the
+/// configuration is created outside, and only the first monitors are run.
 #[test]
 fn an_nfs_server_is_started_and_stopped_with_its_disk_and_its_address() {
     let page = include_str!("../../../manual/src/nfs.md");
     let folder = tempfile::Builder::new().prefix("nfs-").tempdir().unwrap();
     let path = folder.path();
-    // On the guest, all packages are there.
+    // The guest already has all packages.
     let on_each = commands(page, 0);
     let on_each = on_each.lines().filter(|line| !line.starts_with(['a', 's']));
     let once = commands(page, 1);
@@ -318,7 +317,7 @@ const MACHINE: &str = r#"<domain type="qemu">
   <devices><emulator>/usr/bin/qemu-system-x86_64</emulator></devices>
 </domain>"#;
 
-/// libvirt without its log daemon, and without what the hosts of the lab lack.
+/// libvirt without its log daemon, and without the features that lab hosts lack.
 const HYPERVISOR: &str = r#"stdio_handler = "file"
 user = "root"
 group = "root"
@@ -329,16 +328,16 @@ remember_owner = 0
 max_core = 0
 "#;
 
-/// Hypervisors, on which root can log in from each to each other one.
+/// Hypervisors with mutual root login.
 fn hypervisors(folder: &Path) -> Cluster {
-    // A file of this machine, with something added to it.
+    // A copy of one of this machine's files, with additional content.
     let own = |there: &str, more: &str| {
         let here = folder.join(there.replace('/', "-"));
         fs::write(&here, fs::read_to_string(there).unwrap() + more).unwrap();
         here
     };
     let shared = folder.display();
-    // libvirt does not start without this user, whatever its configuration says.
+    // libvirt does not start without this user, regardless of its configuration.
     let users = "sshd:x:5009:65534::/run/sshd:/usr/sbin/nologin\n\
                  libvirt-qemu:x:5010:5010::/:/usr/sbin/nologin\n";
     let users = own("/etc/passwd", users);
@@ -368,7 +367,7 @@ fn hypervisors(folder: &Path) -> Cluster {
     )
 }
 
-/// The machine does not shut down when it is told to, so it is switched off when the stop has waited long enough.
+/// The VM ignores shutdown requests, so the stop powers it off after its timeout.
 #[test]
 fn a_virtual_machine_migrates_and_is_recovered() {
     let page = include_str!("../../../manual/src/virtual-machines.md");

@@ -1,6 +1,6 @@
-//! The RELAX NG files generated from the grammar accept the same CIBs as the native validation,
-//! according to `xmllint`. Needs libxml2-utils. `SYSTOLE_CIBS` names folders, with colons between
-//! them, whose CIBs are compared as well.
+//! The RELAX NG files generated from the grammar accept the same CIBs as the native validation, according to
+//! `xmllint`. Needs libxml2-utils. `SYSTOLE_CIBS` is a colon-separated list of directories with further CIBs
+//! to compare.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

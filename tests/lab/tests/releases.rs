@@ -11,12 +11,12 @@ use tests_lab::{ArpWatch, Bmc, Cluster, Lab, LabBuilder, Postgresql, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
-/// The versions of the release to run, if it is another one.
+/// The file with the protocol versions of the release to run, if it is not the current one.
 const RELEASE: &str = "/etc/corosync/release";
 /// A link to the installed program, on hosts where that changes.
 const PROGRAM: &str = "/etc/corosync/systole";
 
-/// Restarts the daemon whenever it ends, but not while `/run/hold` exists.
+/// Restarts the daemon whenever it exits, but not while `/run/hold` exists.
 const BOOT: &str = "await-recovery; while :; do if test -s /etc/corosync/release; \
                     then other-release $(cat /etc/corosync/release); else systole daemon; fi; \
                     sleep 0.2; while test -e /run/hold; do sleep 0.1; done; done";
@@ -32,8 +32,8 @@ fn lab_of(name: &str, program: &Path) -> LabBuilder {
         .bmc(Bmc::IpmiSim)
 }
 
-/// Runs `install` on a node and stops it in good order. Its next daemon is the one that `finds` finds.
-/// `meanwhile` is done while none runs.
+/// Runs `install` on a node and stops the node cleanly. `finds` must match its next daemon. `meanwhile` runs
+/// while the daemon is down.
 fn restart(cluster: &Cluster, node: &str, install: &str, finds: &str, meanwhile: impl FnOnce()) {
     cluster.sh(node, install).unwrap();
     cluster.sh(node, "touch /run/hold").unwrap();
@@ -44,7 +44,7 @@ fn restart(cluster: &Cluster, node: &str, install: &str, finds: &str, meanwhile:
     cluster.wait("its next daemon runs", || cluster.sh(node, finds).is_ok());
 }
 
-/// The next daemon of a node has these versions.
+/// Restarts a node's daemon with these protocol versions.
 fn install_and(cluster: &Cluster, node: &str, lowest: u8, meanwhile: impl FnOnce()) {
     let install = format!("echo {lowest} {} >{RELEASE}", lowest + 1);
     restart(cluster, node, &install, &format!("pgrep -f '[o]ther-release {lowest}'"), meanwhile);
@@ -54,7 +54,7 @@ fn install(cluster: &Cluster, node: &str, lowest: u8) {
     install_and(cluster, node, lowest, || {});
 }
 
-/// Has the cluster run an address and a database, and returns a client of the address.
+/// Starts an address and a database, and returns a client of the address.
 fn put_to_use(cluster: &Cluster) -> ArpWatch {
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");
@@ -68,12 +68,12 @@ fn put_to_use(cluster: &Cluster) -> ArpWatch {
     watch
 }
 
-/// Upgrades a node while a client changes the configuration without a pause. `written` is its last change,
-/// which all nodes have in the end.
+/// Upgrades a node while a client continuously changes the configuration. `written` is its last change, which
+/// all nodes must have in the end.
 fn under_load(cluster: &Cluster, written: &AtomicU32, upgrade: impl FnOnce()) {
     let last = || written.load(Ordering::Relaxed);
     std::thread::scope(|scope| {
-        // Dropped in any case, so that the client ends if the upgrade fails.
+        // Always dropped, so that the client exits if the upgrade fails.
         let (_goes_on, over) = channel::<()>();
         scope.spawn(move || {
             let pause = Duration::from_millis(200);
@@ -129,8 +129,8 @@ fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
     assert!(cluster.fenced(since).is_empty());
 }
 
-/// At first, the DC is of the earlier version and directs nodes of this one. Then it is restarted, and one of
-/// them directs it.
+/// At first, the DC runs the earlier version and controls nodes of this one. After its restart, the roles are
+/// reversed.
 #[test]
 fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
     let earlier = std::env::var_os("SYSTOLE_PREVIOUS");
@@ -165,7 +165,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
             });
         });
         assert_eq!(dc() == first, *node != first, "who directs the other version");
-        // The DC has its agent called on all nodes.
+        // The DC runs the resource's agent on all nodes.
         let id = format!("after{}", written.load(Ordering::Relaxed));
         cluster.must(node, &format!("resource create {id} ocf:systole:dummy --clone --wait=60"));
     }

@@ -48,7 +48,7 @@ fn wait_members(cluster: &Cluster, names: &[&str]) {
     cluster.wait(&format!("the members are {names:?}"), || names.iter().all(|node| sees(node)));
 }
 
-/// The action that started the address: another one with each start.
+/// The action that started the address, which differs for each start.
 fn started(cluster: &Cluster) -> String {
     let query = "cibadmin --query --xpath \"//lrm_rsc_op[@operation_key='vip_start_0']\"";
     cluster.sh("node1", &format!("{query} | grep -o 'transition-key=[^ ]*'")).unwrap()
@@ -68,7 +68,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
         cluster.sh(node, &format!("sed -i '{script}' {CONF}")).unwrap();
     };
 
-    // A file that differs on one node is refused with its name.
+    // A file that differs on one node is rejected, and the error names the node.
     let set_token = "s/version: 2/&\\n token: 2500/";
     ["node1", "node2"].iter().for_each(|node| edit(node, set_token));
     let output = cluster.sh("node1", "corosync-cfgtool -R 2>&1; echo status $?").unwrap();
@@ -80,7 +80,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
     for node in ["node1", "node2", "node3"] {
         assert_eq!(token(node), "totem.token (u32) = 2500", "{node}");
     }
-    // As `crm` does it: on all nodes at the same moment.
+    // Reload on all nodes concurrently, as `crm` does.
     std::thread::scope(|scope| {
         for node in ["node1", "node2", "node3"] {
             let often = "for n in 1 2 3 4 5; do corosync-cfgtool -R || exit 1; done";
@@ -89,7 +89,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
         }
     });
 
-    // A node that was away gets the file of the others.
+    // A node that was offline gets the other nodes' file.
     let all = ["node1", "node2", "node3"];
     let away = cluster.another(&[&owner]).to_owned();
     let others: Vec<&str> = all.into_iter().filter(|node| *node != away).collect();
@@ -105,7 +105,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
         cluster.sh(&away, &format!("cat {CONF}")).unwrap().contains("token: 2000")
     });
 
-    // What a running cluster cannot change is refused, and nothing is changed.
+    // Settings that cannot change at runtime are rejected, and nothing is applied.
     edit("node1", "s/cluster_name: lab/cluster_name: other/");
     let refused = cluster.must_fail("node1", "cluster reload");
     assert!(refused.contains("totem.cluster_name cannot be changed"), "{refused}");
@@ -127,8 +127,8 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
     cluster.sh("node4", "touch /run/start").unwrap();
     wait_members(&cluster, &["node1", "node2", "node3", "node4"]);
 
-    // And leaves again. `crm` removes a node from the CIB while it is still in the files, so the DC
-    // writes it there again.
+    // The node leaves again. `crm` removes it from the CIB while it is still in the files, so the DC adds it
+    // back.
     for node in ["node1", "node2", "node3"] {
         cluster.sh(node, &format!("cp /run/three.conf {CONF}")).unwrap();
     }
@@ -165,7 +165,7 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
         let output = cluster.sh("node1", "corosync-cfgtool -R 2>&1 || true").unwrap();
         assert!(output.ends_with("Done\n"), "{script}: {output}");
     };
-    // The links of each node to the two others, by the beginning of their addresses.
+    // The links of each node to the two others, by address prefix.
     let wait_links = |expected: &[&str]| {
         cluster.wait(&format!("the links are {expected:?}"), || {
             all.iter().all(|node| {
@@ -217,7 +217,7 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
     assert_eq!(cluster.owners(&watch), [owner]);
     assert!(cluster.fenced(since).is_empty());
 
-    // Without patience, a daemon that does not respond for a moment is fenced at once.
+    // Without a grace period, a briefly unresponsive daemon is fenced immediately.
     change("s/token: 10000/detection: fast/");
     cluster.signal("node3", "systole daemon", nix::sys::signal::Signal::SIGSTOP).unwrap();
     cluster.wait("node3 is fenced", || cluster.fenced(since).contains("node3"));
@@ -284,7 +284,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     });
     assert!(cluster.sh("node2", "stat -c %a /etc/corosync/authkey").unwrap().contains("400"));
 
-    // It gets its files again if it has lost them.
+    // A node that has lost its files gets them again.
     cluster.must("node4", "cluster stop");
     wait_members(&cluster, &["node1", "node2", "node3"]);
     cluster.sh("node4", "rm /etc/corosync/*").unwrap();
@@ -302,7 +302,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     let listed = cluster.sh("node3", &format!("crm_node -l; cibadmin -Q; cat {CONF}")).unwrap();
     assert!(!listed.contains("uname=\"node4\"") && !listed.contains("name: node4"), "{listed}");
 
-    // It disturbs nobody if it is started all the same.
+    // Starting the removed node anyway does not disturb the cluster.
     cluster.start_daemon("node4");
     cluster.wait("node4 runs alone", || {
         cluster.json("node4", "cluster status").is_ok_and(|seen| {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tests_lab::{CLIENT, Cluster, PASSWORD};
 
-/// Makes an authority with certificates for the first node and for an administrator, and one of a
-/// stranger, as the documentation of Pacemaker describes it.
+/// Creates a CA with certificates for the first node and for an administrator, and an untrusted certificate,
+/// following Pacemaker's documentation.
 const CERTIFICATES: &str = r#"set -e
 cd "$1"
 authority() {
@@ -96,7 +96,7 @@ fn members_of_the_group_reach_the_cib_from_another_host_and_nobody_else_does() {
     refused(&other, "cibadmin --query", "cannot connect");
     refused("CIB_encrypted=false", "cibadmin --query", "always encrypted");
     refused("CIB_cert_file=", "cibadmin --query", "CIB_cert_file is not set");
-    // Only the CIB is there for other hosts.
+    // Other hosts can only access the CIB.
     refused("", "stonith_admin --confirm node1", "only on a node");
 
     // The access rules apply.

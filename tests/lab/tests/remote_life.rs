@@ -1,5 +1,5 @@
-//! How the cluster handles standby, maintenance, power loss and an orderly shutdown of a remote
-//! node, and one that another cluster uses as well.
+//! Standby, maintenance, power loss and clean shutdown of a remote node, and a remote node that two clusters
+//! use.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,13 +11,13 @@ use crate::remote_nodes::{INSTALL, START};
 use crate::remote_of_pacemaker::{AGENTS, make_agent};
 
 const FAR: &str = "far";
-/// Starts the remote daemon there.
+/// The script that starts the remote daemon.
 const DAEMON: &str = "/etc/pacemaker/daemon";
 /// While the remote node has this file, it does not finish booting.
 const HOLD: &str = "/etc/pacemaker/hold";
-/// What the resource has while it runs.
+/// The resource's state file.
 const STATE: &str = "/run/resource-agents/dummy-app.state";
-/// Notes the operations on resources, and which nodes come and go.
+/// Logs resource operations and node membership changes.
 const ALERT: &str = "install -m 666 /dev/null /run/alerts.log
 install -m 755 /dev/stdin /run/alert <<'END'
 #!/bin/sh
@@ -63,7 +63,7 @@ impl Site {
         Site { cluster }
     }
 
-    /// Where the resource runs.
+    /// The nodes on which the resource runs.
     fn homes(&self) -> Vec<&str> {
         let hosts = ["node1", "node2", FAR].into_iter();
         hosts.filter(|host| self.cluster.sh(host, &format!("test -e {STATE}")).is_ok()).collect()
@@ -80,7 +80,7 @@ impl Site {
         self.cluster.wait(what, || is_near(&self.homes()));
     }
 
-    /// The remote daemon is told to end, and does so.
+    /// Stops the remote daemon and waits for its exit.
     #[track_caller]
     fn end_daemon(&self, program: &str) {
         self.cluster.signal(FAR, program, Signal::SIGTERM).unwrap();
@@ -101,7 +101,7 @@ impl Site {
         self.cluster.sh("node1", &format!("crm_resource --refresh -r {FAR}")).unwrap();
     }
 
-    /// An agent there asks for the name of its node, and sets attributes of that.
+    /// An agent on the remote node queries its node name and sets that node's attributes.
     fn serves_agents(&self) {
         let cluster = &self.cluster;
         cluster.must("node1", "resource create teller ocf:lab:ledger");
@@ -113,7 +113,7 @@ impl Site {
         cluster.must("node1", "resource delete teller");
     }
 
-    /// The tools there use the cluster's barrier: only the DC knows that a plan is due.
+    /// Tools on the remote node use the cluster's barrier, because only the DC knows that a plan is due.
     fn waits_for_the_dc(&self) {
         let cluster = &self.cluster;
         cluster.must("node1", "property set transition-delay=1h");
@@ -123,7 +123,7 @@ impl Site {
         cluster.sh(FAR, "crm_resource --wait --timeout=50s").unwrap();
     }
 
-    /// An agent in a container may mean the attributes of its host.
+    /// An agent in a container may address the attributes of its host.
     fn sets_attributes_of_a_host(&self) {
         let agent = format!(
             "OCF_RESKEY_CRM_meta_on_node={FAR} OCF_RESKEY_CRM_meta_physical_host=node2 \
@@ -156,7 +156,7 @@ impl Site {
         cluster.settle();
         assert!(cluster.fenced(began).is_empty(), "all of that was in order");
 
-        // The resource moves back as soon as the node is there again.
+        // The resource moves back as soon as the node returns.
         let hold = cluster.disk(FAR, Path::new(HOLD)).unwrap();
         std::fs::write(&hold, "").unwrap();
         let began = Instant::now();
@@ -167,7 +167,7 @@ impl Site {
         self.wait_far("it has booted");
     }
 
-    /// `crm_resource` finds a resource there, has it fail, and clears the failure.
+    /// `crm_resource` locates a resource on the remote node, fails it, and clears the failure.
     fn is_known_to_tools(&self) {
         let cluster = &self.cluster;
         let tool = |line: &str| cluster.sh("node2", &format!("{line} -r app -N {FAR}")).unwrap();
@@ -184,7 +184,7 @@ impl Site {
         self.wait_far("it runs there");
     }
 
-    /// An operator has it restarted, which can be looked up there.
+    /// An operator fences the remote node, and the fence appears in the history there.
     fn is_fenced_by_hand(&self) {
         let cluster = &self.cluster;
         cluster.settle();
@@ -196,8 +196,8 @@ impl Site {
         assert!(told.contains(&format!("reboot of {FAR} successful")), "{told}");
     }
 
-    /// Its daemon hangs, while its host still answers. Then the network drops everything, so that neither side is
-    /// told that the connection is gone.
+    /// The remote daemon hangs while its host still responds. Then the network drops all packets, so that
+    /// neither side is notified of the disconnect.
     fn falls_silent(&self) {
         let cluster = &self.cluster;
         let hangs = || {
@@ -208,15 +208,15 @@ impl Site {
             cluster.settle();
             let began = Instant::now();
             fault();
-            // Until the host is back, the resource waits for it or runs on another node. That depends on
-            // whether the cluster hears first of the end of the connection or of the fence.
+            // Until the host is back, the resource waits for it or runs on another node, depending on whether
+            // the cluster detects the disconnect or the fence first.
             let is_fenced = || cluster.fenced(began).contains(FAR);
             cluster.wait("the remote node, which may still run the resource, is fenced", is_fenced);
             self.wait_far("it has booted");
         }
     }
 
-    /// Its tools have the permissions of a user with its name, who has none at first.
+    /// Tools on the remote node have the permissions of the user with its name, who initially has none.
     fn has_permissions_of_its_own(&self) {
         let cluster = &self.cluster;
         cluster.sh(FAR, "cibadmin --query").unwrap();
@@ -261,7 +261,7 @@ impl Site {
         cluster.must(CLIENT, &claim);
     }
 
-    /// Two clusters have it in their configurations, until the operator decides.
+    /// Two clusters configure the remote node, until the operator resolves the conflict.
     fn is_claimed_by_two(&self) {
         let cluster = &self.cluster;
         cluster.settle();
@@ -282,7 +282,7 @@ impl Site {
             cluster.nodes().iter().any(|node| cluster.sh(node, logged).is_ok())
         });
         cluster.settle();
-        // Their addresses with their ports, which are new for each connection.
+        // The clusters' addresses and ports. Each connection has a new port.
         let clusters = "ss -tnH state established 'sport = :3121' | awk '{ print $NF }'";
         let connected = || cluster.sh(FAR, clusters).unwrap();
         cluster.wait("only one is connected", || connected().lines().count() == 1);
@@ -290,7 +290,7 @@ impl Site {
         cluster.stays(Duration::from_secs(3), "they do not fight over it", || connected() == owner);
         assert!(cluster.fenced(began).is_empty(), "it is left alone");
 
-        // What the message says.
+        // Follow the advice in the message.
         cluster.must(CLIENT, "resource delete claimed");
         cluster.wait("the other cluster has let go", || connected().is_empty());
         cluster.must("node1", &format!("resource cleanup {FAR}"));
@@ -301,7 +301,7 @@ impl Site {
         assert!(cluster.fenced(began).is_empty(), "there was no need");
     }
 
-    /// Its daemon ends, and comes back.
+    /// The remote daemon exits and comes back.
     fn leaves_in_order(&self) {
         let cluster = &self.cluster;
         let began = Instant::now();
@@ -327,8 +327,8 @@ impl Site {
         assert!(cluster.fenced(began).is_empty(), "it has left in order");
     }
 
-    /// Version 2.1.5 of Pacemaker's daemon does not wait for its resources to be stopped when it ends. So an
-    /// operator has the cluster disconnect first.
+    /// Pacemaker 2.1.5's remote daemon exits without waiting for its resources to stop, so the operator
+    /// disconnects it first.
     fn is_disconnected_by_hand(&self) {
         let cluster = &self.cluster;
         cluster.settle();
@@ -342,7 +342,7 @@ impl Site {
         assert!(cluster.fenced(began).is_empty(), "it has left in order");
     }
 
-    /// With `shutdown-lock`, its resource waits until it is connected again, or until an operator says otherwise.
+    /// With `shutdown-lock`, the resource waits until the node reconnects or an operator clears the lock.
     fn keeps_its_resource_while_it_is_disconnected(&self) {
         let cluster = &self.cluster;
         let disconnect = || {

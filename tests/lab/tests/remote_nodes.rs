@@ -1,5 +1,4 @@
-//! Remote nodes that run Debian's `pacemaker-remoted`, unmodified, and how a host with `systole
-//! remote` becomes one.
+//! Remote nodes that run Debian's unmodified `pacemaker-remoted`, and adding a host with `systole remote`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -7,7 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tests_lab::{CLIENT, Cluster, UNPACKED};
 
-/// A shell becomes one on a host where the package is installed.
+/// Sets up a shell's environment as if the package were installed.
 pub(crate) const INSTALL: &str = r#"
 export LD_LIBRARY_PATH=$(echo $UNPACKED/lib*/usr/lib/*-linux-gnu | tr ' ' :)
 export PCMK_schema_directory=$UNPACKED/pacemaker-common/usr/share/pacemaker
@@ -15,7 +14,7 @@ export HA_SBIN_DIR=$UNPACKED/pacemaker-cli-utils/usr/sbin PCMK_logfacility=none 
 export PATH=$HA_SBIN_DIR:$UNPACKED/pacemaker/usr/sbin:/usr/sbin:/usr/bin:/sbin:/bin
 "#;
 
-/// What the package's installation and its service do.
+/// Emulates the package's installation scripts and its service.
 pub(crate) const START: &str = r#"
 exec >>/proc/1/fd/1 2>&1
 install -d -o hacluster -g haclient /run/crm /run/resource-agents
@@ -23,10 +22,10 @@ PCMK_stderr=1 exec $UNPACKED/pacemaker-remote/usr/sbin/pacemaker-remoted
 "#;
 
 const PROGRAM: &str = "pacemaker-remoted";
-/// What `ocf:heartbeat:Dummy` has while it runs.
+/// Tests for the state file of `ocf:heartbeat:Dummy`.
 const RUNS: &str = "test -e /run/resource-agents/Dummy-far.state";
 
-/// Makes a certificate authority, and a certificate of it, in the folder `$1`.
+/// Creates a CA and a certificate signed by it in the directory `$1`.
 const CERTIFY: &str = r#"set -e
 mkdir $1
 cd $1
@@ -34,8 +33,8 @@ make="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes 
 $make -subj /CN=authority -keyout ca.key -out ca.pem
 $make -subj /CN=node -CA ca.pem -CAkey ca.key -keyout node.key -out node.pem"#;
 
-/// Listens on six ports from 4001 on, and misbehaves in a different way on each. It uses OpenSSL for TLS, with
-/// the certificates in the folder that is its argument. It notes each connection.
+/// Listens on six ports starting at 4001, and misbehaves differently on each. Uses OpenSSL for TLS, with the
+/// certificates in the directory given as its argument. Logs each connection.
 const IMPOSTOR: &str = r#"
 import socket, ssl, struct, sys, threading
 
@@ -72,7 +71,7 @@ for port, way in enumerate(ways, 4001):
 threading.Event().wait()
 "#;
 
-/// What the cluster says about each of these ports.
+/// The expected error for each of these ports.
 const IMPOSTURES: [(u16, &str); 6] = [
     (4001, "it does not speak the protocol of this cluster"),
     (4002, "does not begin with TLS"),
@@ -88,10 +87,10 @@ struct Site {
 }
 
 impl Site {
-    /// A cluster, and a host beside it with the same key.
+    /// A cluster, and a separate host with the same key.
     fn new(name: &str, count: usize) -> Site {
         let keys = tempfile::tempdir().unwrap();
-        // As long as Pacemaker's documentation makes it.
+        // The key length that Pacemaker's documentation uses.
         let key: Vec<u8> = (0..4096_u32).map(|at| (at * at % 251) as u8).collect();
         std::fs::write(keys.path().join("authkey"), key).unwrap();
         std::fs::write(keys.path().join("other"), "another key").unwrap();
@@ -103,7 +102,7 @@ impl Site {
     fn start_remoted(&self, environment: &str) {
         let script = format!("UNPACKED={UNPACKED}\n{INSTALL}{environment}{START}");
         self.cluster.spawn(CLIENT, &["sh", "-c", &script]).unwrap();
-        // It first computes a prime for its key exchange, which takes a while.
+        // The daemon first generates a prime for its key exchange, which is slow.
         self.cluster.wait("the remote daemon listens", || {
             self.cluster.sh(CLIENT, "ss -ltn | grep -q :3121").is_ok()
         });
@@ -132,12 +131,12 @@ impl Site {
         seen.next().unwrap_or_default()
     }
 
-    /// Makes the connection, with this time for its start.
+    /// Creates the connection resource with this start timeout.
     fn connect(&self, timeout: &str) {
         self.connect_as(CLIENT, 3121, timeout);
     }
 
-    /// The same for a remote node with this name, at this port of the host.
+    /// Like `connect`, for a remote node with this name at this port of the host.
     fn connect_as(&self, name: &str, port: u16, timeout: &str) {
         let server = self.cluster.address(CLIENT).unwrap();
         let node = &self.cluster.nodes()[0];
@@ -155,7 +154,7 @@ impl Site {
         self.cluster.wait("the remote node is online", || self.status().contains(&online));
     }
 
-    /// Waits until the status and the log say this about the connection to a port.
+    /// Waits until the status and the log give this reason for the connection to a port.
     #[track_caller]
     fn wait_told(&self, port: u16, reason: &str) {
         let port = format!("port {port}: ");
@@ -169,8 +168,8 @@ impl Site {
         });
     }
 
-    /// The cluster gives up on each of [`IMPOSTURES`]. A resource that would move to these nodes, as they have
-    /// none, does not notice.
+    /// The cluster stops retrying each of [`IMPOSTURES`]. A resource that would move to these empty nodes is
+    /// not disturbed.
     fn is_not_fooled(&self, certificates: &str) {
         let cluster = &self.cluster;
         let impostor = "exec /usr/bin/python3 -c \"$1\" \"$2\" >/run/impostor.log";
@@ -195,7 +194,7 @@ impl Site {
         assert_eq!(started().unwrap(), before, "the resource was left alone");
     }
 
-    /// The cluster node that is connected to the remote node.
+    /// The remote node's connection host.
     fn router(&self) -> String {
         let status = self.status();
         let line = status.lines().find(|line| line.contains("ocf:pacemaker:remote"));
@@ -203,7 +202,7 @@ impl Site {
         router.and_then(|rest| rest.split_whitespace().next()).unwrap_or_default().to_owned()
     }
 
-    /// Has a resource run on the remote node if that is possible.
+    /// Creates a resource that prefers the remote node.
     fn place_far(&self) {
         let node = &self.cluster.nodes()[0];
         self.cluster.must(node, "resource create far ocf:heartbeat:Dummy op monitor interval=1s");
@@ -254,7 +253,7 @@ fn certificates_take_the_place_of_the_key() {
     site.connect("8s");
     site.wait_told(3121, "certificate");
     site.cluster.signal(CLIENT, "systole remote", Signal::SIGKILL).unwrap();
-    // A process that is killed loses its name before its lock.
+    // A killed process loses its name before it releases its lock.
     site.cluster.sh(CLIENT, "flock /run/systole/systole.lock true").unwrap();
     start("ours");
     site.cluster.sh("node1", &format!("crm_resource --cleanup -r {CLIENT}")).unwrap();
@@ -283,7 +282,7 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
     site.wait_connected();
     site.place_far();
 
-    // Tools there are served by the cluster.
+    // The cluster serves tools on the remote node.
     assert_eq!(site.there("crm_node -n").trim(), CLIENT);
     site.there("attrd_updater -n colour -U blue");
     site.cluster.wait("an attribute is set from there", || site.status().contains("blue"));
@@ -295,12 +294,12 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
     site.there("crm_attribute -l reboot -n mood -v bright");
     site.cluster.wait("a transient attribute as well", || site.status().contains("bright"));
 
-    // A failure is noticed and repaired there.
+    // A failure on the remote node is detected and recovered.
     site.cluster.sh(CLIENT, "rm /run/resource-agents/Dummy-far.state").unwrap();
     site.cluster.wait("the resource is back", || site.runs_there());
     site.cluster.wait("the failure is counted", || site.status().contains("fail-count=1"));
 
-    // The resource does not notice that its node is connected to another one, and nothing is forgotten.
+    // Moving the connection to another host neither restarts the resource nor loses state.
     let started = || site.cluster.sh(CLIENT, "stat -c %Y.%i /run/resource-agents/Dummy-far.state");
     let before = started().unwrap();
     let remembers = || {
@@ -316,7 +315,7 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
     site.cluster.must(new, &format!("resource clear {CLIENT}"));
     site.cluster.settle();
 
-    // Nor does it notice that such a node is lost.
+    // Losing the connection host does not restart the resource either.
     let router = site.router();
     site.cluster.power_off(&router).unwrap();
     site.cluster.wait("another node is connected", || {
@@ -327,7 +326,7 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
     site.cluster.stays(Duration::from_secs(2), "nothing is restarted", || {
         started().is_ok_and(|now| now == before)
     });
-    // It returns, and the connection may move once more, which would interrupt a tool.
+    // The host returns, and the connection may move again, which would interrupt a tool.
     site.cluster.wait_formed();
     site.cluster.settle();
     assert!(remembers(), "{}", site.status());
@@ -335,10 +334,10 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
     assert!(history.contains("reboot") && history.contains(&router), "{history}");
 }
 
-/// Where a node has the key for remote nodes.
+/// The path of the key for remote nodes.
 const KEY: &str = "/etc/pacemaker/authkey";
 
-/// Has a member add the host `far` with this verb and its token, and starts the remote daemon there.
+/// Adds the host `far` with this verb and its token, and starts the remote daemon there.
 fn add_far(cluster: &Cluster, verb: &str) {
     cluster.sh("far", &format!("rm -f {KEY}")).unwrap();
     cluster.sh("node1", "rm -f /run/add").unwrap();
@@ -381,8 +380,8 @@ fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
     works_inside_of_a_machine(&cluster);
 }
 
-/// The host `far` stands for the inside of a virtual machine. Of the machine itself, cluster nodes only have a
-/// note, so it can move from one to the other without an interruption.
+/// The host `far` stands in for the inside of a VM. On cluster nodes the VM is only a state file, so it can
+/// migrate without an interruption.
 fn works_inside_of_a_machine(cluster: &Cluster) {
     const NOTE: &str = "test -e /run/resource-agents/dummy-machine.state";
     const STATE: &str = "/run/resource-agents/dummy-app.state";

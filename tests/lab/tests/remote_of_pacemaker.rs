@@ -11,7 +11,7 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab};
 const REMOTE: &str = "remote1";
 const FOLDER: &str = "/var/lib/pacemaker/cib";
 
-/// An agent that writes down what it does, and tells the cluster where it runs.
+/// An agent that logs its actions and reports its node to the cluster.
 const AGENT: &str = r#"#!/bin/sh
 file=/run/active.$OCF_RESOURCE_INSTANCE
 case $1 in
@@ -43,10 +43,10 @@ esac
 exit 0
 "#;
 
-/// Where hosts have it.
+/// The agent's directory on the hosts.
 pub(crate) const AGENTS: &str = "/usr/lib/ocf/resource.d/lab";
 
-/// The agent as a file for the test with this name.
+/// Writes the agent to a file for the named test.
 pub(crate) fn make_agent(name: &str) -> PathBuf {
     let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-ledger"));
     std::fs::write(&agent, AGENT).unwrap();
@@ -64,7 +64,7 @@ fn pairs(element: &str, id: &str, all: &[(&str, &str)]) -> String {
 fn cib() -> String {
     let options = [("dc-deadtime", "4s"), ("stonith-enabled", "false")];
     let options = pairs("cluster_property_set", "options", &options);
-    // The remote node may take its time to boot.
+    // The remote node may be slow to boot.
     let operations = |id: &str| {
         format!(
             "<operations><op id=\"{id}-start\" name=\"start\" interval=\"0\" timeout=\"110s\"/>\
@@ -94,7 +94,7 @@ impl Field {
         let lab = Lab::cluster("remote", 2).command(["sleep", "infinity"]).outsider(REMOTE);
         let lab = lab.bmc(Bmc::IpmiSim);
         let lab = lab.pacemaker().unwrap().link(format!("{AGENTS}/ledger"), make_agent("remote"));
-        // Pacemaker's controller has a user of its own, who has to read it.
+        // Pacemaker's controller runs as its own user, which must be able to read the key.
         let lab = lab.content("/etc/pacemaker/authkey", "the key of this test");
         let cluster = Cluster::of(lab.persistent(AGENTS).build().unwrap());
         cluster.power_on_nodes().unwrap();
@@ -138,7 +138,7 @@ impl Field {
         let what = format!("{resource} runs on {node}");
         let began = Instant::now();
         loop {
-            // What is being started counts as running there.
+            // A resource that is still starting counts as running there.
             let look = format!("crm_resource --wait && crm_resource -W -r {resource}");
             let seen = self.cluster.in_pacemaker("node1", &look).unwrap_or_default();
             if seen.lines().count() == 1 && seen.trim() == expected {
@@ -149,8 +149,8 @@ impl Field {
         }
     }
 
-    /// Waits until Pacemaker has nothing left to do. The CIB does not show a fence that is under way, nor an
-    /// action that has only just been ordered, so its DC is asked as well.
+    /// Waits until Pacemaker is idle. The CIB shows neither a fence in flight nor a newly initiated action,
+    /// so the DC is queried as well.
     #[track_caller]
     fn settle(&self) {
         let look = "crm_resource --wait && crmadmin -S node1 && crmadmin -S node2";
@@ -200,7 +200,7 @@ impl Field {
              type=\"fence_systole_ipmi\">{options}</primitive>' && \
              crm_attribute -n stonith-enabled -v true && crm_resource --wait"
         ));
-        // Pacemaker first tries on each node to connect again.
+        // Pacemaker first tries to reconnect from each node.
         let limit_start = |time: &str| {
             let op = format!("<op id=\"{REMOTE}-start\" timeout=\"{time}\"/>");
             self.pacemaker(&format!("cibadmin -M -o resources -X '{op}' && crm_resource --wait"));
@@ -226,7 +226,7 @@ impl Field {
         self.wait_far("the remote node is back");
     }
 
-    /// What the agent has done on the remote node.
+    /// The agent's log on the remote node.
     fn ledger(&self) -> String {
         self.remote("cat /run/ledger").replace('\n', " ")
     }
@@ -236,13 +236,13 @@ impl Field {
 fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     let field = Field::start();
     field.wait_on("app", REMOTE);
-    // What the agent has asked and said there has reached the cluster.
+    // The agent's queries and updates have reached the cluster.
     let told = field.pacemaker(&format!("attrd_updater -Q -n runs-on -N {REMOTE}"));
     assert!(told.contains(&format!("value=\"{REMOTE}\"")), "{told}");
     let score = format!("crm_attribute -N {REMOTE} -l reboot -n master-app -G -q");
     assert_eq!(field.pacemaker(&score).trim(), "10");
     assert_eq!(field.ledger(), "start ");
-    // So do tools.
+    // Tools on the remote node reach the cluster too.
     let seen = field.remote("crm_mon -1");
     assert!(seen.contains("Online: [ node1 node2 ]"), "{seen}");
     assert_eq!(field.remote("crm_node -n").trim(), REMOTE);
@@ -253,14 +253,14 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
         "cellar"
     );
 
-    // A failure is noticed there and reported.
+    // A failure on the remote node is detected and reported.
     field.remote("rm /run/active.app");
     field.cluster.wait("the resource is back", || field.ledger() == "start stop start ");
     field.wait_on("app", REMOTE);
     let failures = format!("crm_failcount -r app -N {REMOTE} -G -q");
     assert_eq!(field.pacemaker(&failures).trim(), "1");
 
-    // The connection moves, and the resource does not notice.
+    // The connection moves without affecting the resource.
     let at = field.pacemaker(&format!("crm_resource -W -r {REMOTE}"));
     let to = if at.contains("node1") { "node2" } else { "node1" };
     field.pacemaker(&format!("crm_resource -M -r {REMOTE} -N {to} && crm_resource --wait"));
@@ -282,7 +282,7 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
 
     field.is_managed();
 
-    // The daemon ends once the cluster has stopped the resource there, which then waits for its node.
+    // The daemon exits once the cluster has stopped the resource, which then waits for its node.
     field.pacemaker("crm_attribute -n shutdown-lock -v true && crm_resource --wait");
     let processes = || field.cluster.processes(REMOTE).unwrap();
     let runs = || processes().iter().any(|(_, line)| line.contains("systole remote"));
@@ -291,15 +291,15 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     assert!(field.ledger().ends_with("start stop "), "{}", field.ledger());
     let is_locked = || field.homes().is_empty();
     field.cluster.stays(Duration::from_secs(3), "the resource is started nowhere", is_locked);
-    // It comes back as the first process of a container. Pacemaker connects again once it is told to.
+    // The daemon returns as PID 1 of a container. Pacemaker reconnects on request.
     field.start_remote("unshare --pid --fork --mount-proc");
     field.pacemaker(&format!("crm_resource --refresh -r {REMOTE} && crm_resource --wait"));
     field.wait_on("app", REMOTE);
     assert!(field.ledger().ends_with("stop start "), "{}", field.ledger());
-    // Nobody else is there to look after processes that lose their parents.
+    // As PID 1, it must reap orphaned processes.
     let zombies = "grep -l '^State:.Z' /proc/[0-9]*/status || true";
     field.cluster.wait("no dead process is left", || field.remote(zombies).is_empty());
-    // It passes a signal on to the daemon, which ends in order, and then ends itself.
+    // PID 1 forwards a signal to the daemon, waits for its clean exit, and then exits itself.
     let first = "grep -lE '^NSpid:\\s+[0-9]+\\s+1$' /proc/[0-9]*/status | cut -d/ -f3";
     field.remote(&format!("kill -TERM $({first})"));
     field.cluster.wait("the container has ended", || !runs());

@@ -11,12 +11,12 @@ use tests_lab::{Bmc, CLIENT, Cluster, Lab, commands};
 
 const PAGE: &str = include_str!("../../../manual/src/routed-ip.md");
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 3, 0, 100);
-/// The nodes, and their addresses and those of the router in their subnets.
+/// Each node with its address and the router's address in its subnet.
 const NODES: [(&str, &str, &str); 2] =
     [("node1", "10.1.0.11", "10.1.0.1"), ("node2", "10.2.0.12", "10.2.0.1")];
 const ROUTER: &str = "router";
 
-/// All subnets are on one switch. The router must not tell the hosts that they could do without it.
+/// All subnets are on one switch, so the router must not send ICMP redirects.
 const ROUTING: &str = "set -e
     ip address add 10.1.0.1/24 dev eth0
     ip address add 10.2.0.1/24 dev eth0
@@ -24,7 +24,7 @@ const ROUTING: &str = "set -e
     echo 0 >/proc/sys/net/ipv4/conf/all/send_redirects
     echo 0 >/proc/sys/net/ipv4/conf/eth0/send_redirects";
 
-/// Each node reaches everybody else through the router, the other node included.
+/// Each node reaches all other hosts through the router, including the other node.
 fn lab() -> Lab {
     let installed = |file: &str| fs::read_to_string(file).unwrap();
     let lab = Lab::cluster("subnets", 2).outsider(ROUTER).bmc(Bmc::IpmiSim).systemd();
@@ -34,7 +34,7 @@ fn lab() -> Lab {
 
     let on_disk = |host: &str, file: &str| lab.disk(host, Path::new(file)).unwrap();
     let conf = "/etc/corosync/corosync.conf";
-    // Without it, the router has no cluster daemon.
+    // Without the file, the router runs no cluster daemon.
     fs::remove_file(on_disk(ROUTER, conf)).unwrap();
     for (node, address, router) in NODES {
         let text = fs::read_to_string(on_disk(node, conf)).unwrap();
@@ -82,13 +82,13 @@ fn clients_reach_an_address_that_has_moved_to_another_subnet() {
     let client = cluster.tcp_probe(SocketAddr::from((VIP, 80)), Duration::from_millis(20)).unwrap();
     cluster.wait("the client reaches node1", || client.last().as_deref() == Some("node1"));
 
-    // Without the daemon that announces it, the address is of no use.
+    // The address is unreachable without the daemon that announces it.
     assert_eq!(cluster.signal("node1", "/usr/sbin/bird", Signal::SIGKILL).unwrap(), 1);
     cluster.wait("the route is gone", || route().is_empty());
     cluster.wait("bird has been started again", || route().contains(NODES[0].1));
     cluster.settle();
 
-    // If the router did not notice it, it would prefer the route to the lost node for minutes.
+    // Unless the router detects the failure, it prefers the route to the lost node for minutes.
     let since = Instant::now();
     cluster.power_off("node1").unwrap();
     cluster.wait("the client reaches node2", || client.first_other_after(since, "node1").is_some());

@@ -1,4 +1,4 @@
-//! What operators meet less often in a running cluster. Needs Pacemaker's agents.
+//! Less common operations on a running cluster. Needs Pacemaker's agents.
 
 use std::net::Ipv4Addr;
 
@@ -6,7 +6,7 @@ use tests_lab::{BMC_PASSWORD, Cluster, commands, section};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
-/// Where a resource is running, according to `status`.
+/// The node on which a resource is running, according to `status`.
 fn place(cluster: &Cluster, resource: &str) -> Option<String> {
     let status = cluster.nodes().iter().find_map(|node| cluster.json(node, "status").ok())?;
     let top = status["resources"].as_array().cloned().unwrap_or_default();
@@ -52,7 +52,7 @@ fn a_resource_is_failed_by_hand_and_recovered() {
     is_released_from_its_node(&cluster);
 }
 
-/// With `shutdown-lock`, `db` waits for its node until an operator says otherwise.
+/// With `shutdown-lock`, `db` waits for its node until an operator clears the lock.
 fn is_released_from_its_node(cluster: &Cluster) {
     cluster.must("node1", "property set shutdown-lock=true");
     cluster.settle();
@@ -107,7 +107,7 @@ fn a_node_that_cannot_leave_says_why() {
     assert!(!cluster.must(other, "status").contains("cannot leave"));
 }
 
-/// As many older installations have it; Pacemaker then uses the host names.
+/// Common in older installations; Pacemaker then uses the host names.
 #[test]
 fn nodes_with_addresses_only_are_called_by_their_host_names() {
     let lab = Cluster::lab("addresses", 3).build().unwrap();
@@ -164,12 +164,12 @@ fn a_resource_is_migrated_live_by_its_agent() {
     assert!(!status.contains("Failures"), "{status}");
 }
 
-/// Whether a node is quorate, as it sees it.
+/// Whether a node considers itself quorate.
 fn is_quorate(cluster: &Cluster, node: &str) -> Option<bool> {
     cluster.json(node, "cluster status").ok()?["quorate"].as_bool()
 }
 
-/// The BMC of a lost node is dead as well, so nobody but the operator can know that the node is down.
+/// The lost node's BMC is dead as well, so only the operator can confirm that the node is down.
 #[test]
 fn an_operator_helps_a_cluster_that_cannot_help_itself() {
     let cluster = Cluster::of(Cluster::lab("helpless", 2).build().unwrap());
@@ -293,7 +293,7 @@ fn cluster_stop_returns_when_the_daemon_has_exited() {
     assert!(stopped.ends_with("Stopped: this node has left the cluster.\n"), "{stopped}");
 }
 
-/// Most of them fail without parameters, but only after the agent was called.
+/// Most agents fail without parameters, but only after they have been called.
 #[test]
 fn every_built_in_fence_agent_is_called_as_a_resource() {
     let cluster = Cluster::start("built-in", 1);

@@ -1,4 +1,4 @@
-//! Fencing by messages on shared disks, together with Debian's `sbd` and `fence_sbd`.
+//! SBD fencing through shared disks, and interoperation with Debian's `sbd` and `fence_sbd`.
 
 use std::fs::{self, File};
 use std::process::Command;
@@ -47,7 +47,7 @@ fn sbd_and_systole_read_what_the_other_one_writes() {
     assert_eq!((ours(&["list"]), theirs(&["list"])), (String::new(), String::new()));
 }
 
-/// Writes to a frozen file system wait in the kernel, as those to a disk whose path is lost.
+/// Writes to a frozen file system block in the kernel, like writes to a disk whose path is lost.
 #[test]
 fn a_fence_is_reported_while_one_of_three_disks_hangs() {
     let script = "
@@ -75,7 +75,7 @@ fn systole() -> String {
     std::env::var("SYSTOLE_BIN").expect("SYSTOLE_BIN names the program")
 }
 
-/// Hosts that watch these disks, and have Debian's programs for that.
+/// Hosts that watch these disks and have Debian's SBD programs.
 fn watchers(name: &str, disks: &[SharedDisk]) -> LabBuilder {
     let agents = format!("{UNPACKED}/fence-agents/usr");
     let lab = Cluster::lab(name, 3).watch_disks(disks).unwrap();
@@ -85,14 +85,14 @@ fn watchers(name: &str, disks: &[SharedDisk]) -> LabBuilder {
         .env("LD_LIBRARY_PATH", libraries())
 }
 
-/// Where the resource `web` runs, as seen from `node`.
+/// The node on which the resource `web` runs, as seen from `node`.
 fn place(cluster: &Cluster, node: &str) -> Option<String> {
     let found = cluster.sh(node, "crm_resource -W -r web 2>&1").unwrap_or_default();
     let (_, place) = found.split_once("is running on: ")?;
     Some(place.split_whitespace().next()?.to_owned())
 }
 
-/// Cuts the node that runs `web` off from the others, which fence it by disk.
+/// Isolates the node that runs `web`; the other nodes fence it through SBD.
 fn is_fenced_by_disk(cluster: &Cluster) {
     let mut owner = None;
     cluster.wait("the resource runs", || {
@@ -101,7 +101,7 @@ fn is_fenced_by_disk(cluster: &Cluster) {
     });
     let owner = owner.unwrap();
     cluster.settle();
-    // This file does not outlive the host.
+    // This file does not survive a reboot.
     cluster.sh(&owner, "touch /run/before").unwrap();
     cluster.isolate(&owner);
     cluster.wait("the host is reset", || cluster.sh(&owner, "test ! -e /run/before").is_ok());
@@ -132,9 +132,9 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
         assert!(statistics.contains(&format!("sbd.{at}.device (str) = {name}\n")), "{statistics}");
     }
 
-    // Messages in both directions, with a watcher of each kind. That of `sbd` is a host of its own.
-    // It would reset this machine, by a file that no namespace hides: in trace mode it only exits, and
-    // the file is out of its reach as well.
+    // Messages in both directions, with a watcher of each kind. The `sbd` watcher runs on a separate host. It
+    // would reset this machine through a file that no namespace hides, so it runs in trace mode, where it
+    // only exits, and the file is masked as well.
     let watch = format!(
         "exec unshare -m sh -ec '\
          for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do \
@@ -219,7 +219,7 @@ fn pcs_and_crm_use_the_disks() {
     cluster.wait("the host is reset", || cluster.sh("node3", "test ! -e /run/before").is_ok());
 }
 
-/// In a guest with a kernel and a watchdog of its own.
+/// Runs in a guest with its own kernel and watchdog.
 #[test]
 fn a_node_with_a_watchdog_says_when_it_ends_and_its_sender_need_not_wait() {
     let folder = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Nothing that is configured is ignored in silence, and the log is where the configuration says.
+//! No setting is silently ignored, and logs go to the configured destination.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -11,8 +11,7 @@ sed -i -e 's|to_stderr: yes|&\n    to_logfile: yes\n    logfile: /var/log/pacema
     -e 's|^totem {|&\n    threads: 2|' /etc/corosync/corosync.conf
 exec systole daemon";
 
-/// An agent that says something on its standard error, and with it its password. Its stop waits for a
-/// file.
+/// An agent that writes to stderr, including its password. Its stop waits for a file.
 const AGENT: &str = r#"#!/bin/sh
 case $1 in
 meta-data)
@@ -66,7 +65,7 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     cluster.must("node1", "property set stonith-timeout=61s");
     assert_eq!(run(&count).trim(), "1", "it is logged once");
 
-    // The ring and the cluster have their own files, which others cannot read.
+    // The ring and the cluster have separate log files, which other users cannot read.
     let log = run("cat /var/log/pacemaker/ring.log");
     assert!(log.contains("view") && log.contains(threads), "{log}");
     assert_eq!(run(&format!("stat -c %a {LOG}")).trim(), "640");
@@ -75,7 +74,7 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     let locked = run("grep VmLck /proc/$(pidof -s systole)/status");
     assert_eq!(locked.contains(" 0 kB"), log.contains("swapping may delay"), "{locked}{log}");
 
-    // What agents complain about.
+    // Agent stderr is logged.
     cluster.must("node1", "resource create r ocf:systole:noisy passwd=sesame op stop timeout=600s");
     let complaint = "r start: line 7: foo: not found, with \\*\\*\\*";
     cluster.wait("the complaint is logged", || {
@@ -83,12 +82,12 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     });
     assert!(cluster.sh("node1", "grep -r sesame /var/log/pacemaker").is_err());
 
-    // What takes long is named while it is waited for.
+    // A slow operation is logged while it is still running.
     let slow = format!("grep 'stop of r has not ended after 5 s; its timeout is 600 s' {LOG}");
     cluster.wait("the stop is logged", || cluster.sh("node1", &slow).is_ok());
     run("touch /run/may-stop");
 
-    // More is logged for a while.
+    // Verbose logging can be enabled temporarily.
     let daemon = "$(pidof -s systole)";
     for (signal, text) in [("USR1", "details are logged until"), ("USR2", "details are not logged")]
     {
@@ -97,7 +96,7 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
         cluster.wait(text, || cluster.sh("node1", &find).is_ok());
     }
 
-    // Rotation, and signals that must not end the daemon.
+    // Log rotation, and signals that must not terminate the daemon.
     run(&format!(
         "mv {LOG} {LOG}.1; kill -USR1 {daemon}; kill -USR2 {daemon}; kill -TRAP {daemon}"
     ));
@@ -123,8 +122,8 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     });
 }
 
-/// Of an older schema, with a default that later ones have elsewhere. Neither the set with the lower score
-/// counts nor that whose time has not come: they would put off everything for an hour.
+/// Uses an older schema, with a default that later schemas store elsewhere. Neither the set with the lower
+/// score nor the set that is not active yet applies; both would delay transitions by an hour.
 const OLD_CIB: &str = r#"<cib validate-with="pacemaker-2.10" crm_feature_set="3.0.14"
     admin_epoch="0" epoch="5" num_updates="0">
   <configuration>
@@ -186,7 +185,7 @@ fn the_files_of_an_older_installation_mean_what_they_meant() {
     assert!(run("cibadmin -Q").contains("validate-with=\"pacemaker-2.10\""));
 }
 
-/// Debian has a host's own name stand for such an address.
+/// Debian maps a host's own name to a loopback address.
 #[test]
 fn a_node_says_that_others_cannot_reach_its_loopback_address() {
     let lab = Lab::cluster_with("loopback", 2, "    ip_version: ipv4\n").bmc(Bmc::None);

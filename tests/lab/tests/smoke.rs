@@ -29,7 +29,7 @@ fn a_promotable_clone_fails_over_after_fencing() {
         "node1",
         "resource create db ocf:systole:stateful state=/run/db.role op monitor interval=2s --promotable",
     );
-    // The agent's own state, not the cluster's opinion of it. A host that is off has none.
+    // The agent's own state, not the cluster's status. A host that is off has none.
     let role = |node: &str| cluster.sh(node, "cat /run/db.role").unwrap_or_default();
     let with_role = |wanted: &str| -> Vec<&String> {
         cluster.nodes().iter().filter(|node| role(node).trim() == wanted).collect()

@@ -35,7 +35,7 @@ quorum {
 }
 ";
 
-/// A node without quorum keeps what it runs, so alpha goes on writing after it has been fenced.
+/// A node without quorum keeps its resources, so alpha keeps writing after it has been fenced.
 const CIB: &str = r#"
 <cib admin_epoch="1" epoch="1" num_updates="0" validate-with="pacemaker-3.9">
   <configuration>
@@ -56,8 +56,8 @@ const CIB: &str = r#"
 </cib>
 "#;
 
-/// The keys are those of Debian's `fence_scsi`: part of the cluster's name as a hash, and the place of
-/// the node in `corosync.conf`.
+/// The keys match Debian's `fence_scsi`: part of a hash of the cluster name, and the node's position in
+/// `corosync.conf`.
 const CUT_OFF: &[&str] = &[
     "alpha has mounted the disk",
     "registered at that time: 0xddec0000",
@@ -68,7 +68,7 @@ const CUT_OFF: &[&str] = &[
     "nothing of it has arrived",
 ];
 
-/// What happens to a cluster, depending on arguments to the guest.
+/// Runs the guest with these arguments and returns its output.
 fn story(arguments: &[&str]) -> String {
     let folder = tempfile::Builder::new().prefix("storage-").tempdir().unwrap();
     let path = folder.path();
@@ -82,12 +82,12 @@ fn story(arguments: &[&str]) -> String {
         let log = fs::read_to_string(path.join(format!("{host}.log"))).unwrap_or_default();
         told.push_str(&format!("\n{host}:\n{log}"));
     }
-    // The logs say how long a fence has taken.
+    // The logs show how long a fence took.
     println!("{told}");
     told
 }
 
-/// Checks that the story has these lines in this order.
+/// Asserts that the output has these lines in this order.
 fn tells(told: &str, lines: &[&str]) {
     let mut rest = told;
     for line in lines {
@@ -127,7 +127,7 @@ fn fence_mpath_registers_all_paths_and_cuts_a_lost_node_off() {
     let script =
         concat!(include_str!("../guests/disks.sh"), include_str!("../guests/multipath.sh"));
     let folder = tempfile::Builder::new().prefix("multipath-").tempdir().unwrap();
-    // Here it is alpha that has quorum without the other one.
+    // Here alpha has quorum without beta.
     let alone = CONFIG.replace("    quorum_votes: 2\n", "");
     let alone = alone.replace("nodeid: 1\n", "nodeid: 1\n    quorum_votes: 2\n");
     let alone = alone.replace("10.0.0.1", "127.0.0.1");

@@ -9,7 +9,7 @@ fn nodes_that_fail_to_stop_at_once_are_fenced_and_come_back() {
     storm("storm", 3);
 }
 
-/// Nobody is left to fence the last node until the other one is back.
+/// No node is left to fence the last one until its peer is back.
 #[test]
 fn no_node_of_two_stays_off() {
     storm("storm2", 2);
@@ -33,7 +33,7 @@ fn storm(name: &str, count: usize) {
         ),
     );
     cluster.wait("all nodes were fenced", || cluster.fenced(since).len() == count);
-    // Until the agent is fixed, every node that is back tries it again.
+    // Until the agent is fixed, every returning node retries the resource.
     let fixed = || {
         let on = cluster.nodes().iter().find(|node| cluster.ok(node, "status").is_ok());
         on.is_some_and(|node| {
@@ -51,8 +51,8 @@ fn storm(name: &str, count: usize) {
     cluster.stays(Duration::from_secs(5), "nobody is fenced", || cluster.fenced(since).is_empty());
 }
 
-/// A resource that cannot run need not be stopped: an impossible agent name, forced past the
-/// checks, and parameters that the agent refuses.
+/// A resource that cannot run need not be stopped: an invalid agent name, forced past the checks, and
+/// parameters that the agent rejects.
 #[test]
 fn a_mistyped_agent_or_parameter_has_nobody_fenced() {
     let cluster = Cluster::start("typos", 3);

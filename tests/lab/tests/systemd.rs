@@ -14,7 +14,7 @@ const SLOW: &str = "[Service]\nType=notify\nNotifyAccess=all\n\
 /// A unit that is never ready.
 const STUCK: &str = "[Service]\nType=notify\nTimeoutStartSec=infinity\nExecStart=/bin/sleep 3333\n";
 const BROKEN: &str = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'exit 3'\n";
-/// Its start job succeeds.
+/// A unit that fails although its start job succeeds.
 const SHORT: &str = "[Service]\nExecStart=/bin/false\n";
 const ONCE: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'sleep 1; touch /run/once'\n";
 
@@ -102,7 +102,7 @@ fn units_are_started_watched_moved_and_stopped() {
         assert_eq!(cluster.sh(node, "systemctl is-active systole").unwrap(), "active\n");
     }
 
-    // To systemd, what an agent starts is not the daemon.
+    // Processes started by agents do not inherit the daemon's notification socket.
     let create = "systole resource create server ocf:systole:process 'command=/bin/sleep 4444'";
     cluster.sh("node1", create).unwrap();
     let node = wait_started(&cluster, "server");
@@ -123,18 +123,18 @@ fn units_are_started_watched_moved_and_stopped() {
     wait_reason(&cluster, "steady_monitor_300000", "");
     cluster.wait("it was started again", || active_on(&cluster, "steady") == [first.as_str()]);
     println!("unit killed: started again after {:?}", since.elapsed());
-    // It was restarted by the cluster and not by systemd.
+    // The cluster restarted the unit, not systemd.
     let restarts = cluster.sh(&first, "systemctl show --property NRestarts steady").unwrap();
     assert_eq!(restarts, "NRestarts=0\n");
     cluster.settle();
     cluster.must("node1", "resource cleanup steady");
 
-    // It is moved without being active twice, and the old node's unit is as before.
+    // The resource moves without being active twice, and the old node's unit is restored.
     cluster.settle();
     cluster.must("node1", &format!("node standby {first}"));
     cluster.wait("it runs elsewhere", || {
         let mut active = active_on(&cluster, "steady");
-        // It may have moved while the nodes were asked one after the other.
+        // The resource may have moved while the nodes were queried in turn.
         if active.len() > 1 {
             active = active_on(&cluster, "steady");
         }
@@ -145,7 +145,7 @@ fn units_are_started_watched_moved_and_stopped() {
     assert_eq!(cluster.sh(&first, overrides).unwrap(), "");
     cluster.must("node1", &format!("node unstandby {first}"));
 
-    // It is started on another node when its node is lost.
+    // The resource fails over when its node is lost.
     cluster.settle();
     let second = wait_started(&cluster, "steady");
     cluster.power_off(&second).unwrap();

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tests_lab::{Bmc, Cluster, Lab};
 
-/// The units and the daemon note their stops here.
+/// The units and the daemon log their stops here.
 const STOPS: &str = "/var/log/pacemaker/stops";
 const DROP_INS: &str = "/run/systemd/system/web.service.d";
 const PACEMAKER_DROP_IN: &str = "[Unit]\nDescription=Cluster Controlled web\n\
@@ -13,7 +13,7 @@ const PACEMAKER_DROP_IN: &str = "[Unit]\nDescription=Cluster Controlled web\n\
 /// As in the distribution, up to the point where systemd would call reboot(2).
 const REBOOT: &str = "[Unit]\nDefaultDependencies=no\nRequires=shutdown.target\n\
     After=shutdown.target\n[Service]\nType=oneshot\nExecStart=/bin/touch /run/rebooting\n";
-/// Its start lasts until `/run/open` exists.
+/// A unit whose start blocks until `/run/open` exists.
 const GATE: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\n\
     ExecStart=/bin/sh -c 'until test -e /run/open; do sleep 0.1; done'\n";
 const AFTER_GATE: &str = "Wants=gate.service\nAfter=gate.service";
@@ -25,7 +25,7 @@ fn unit(name: &str, ordering: &str, before_stop: &str) -> String {
     )
 }
 
-/// Three nodes with fencing. `web` is slow to stop, so `db` is noted first unless it waits.
+/// Three nodes with fencing. `web` is slow to stop, so `db` is logged first unless it waits.
 fn start(name: &str) -> Cluster {
     let daemon = format!("[Service]\nExecStopPost=/bin/sh -c 'echo daemon >>{STOPS}'\n");
     let lab = Lab::cluster(name, 3).bmc(Bmc::IpmiSim).systemd();

@@ -12,7 +12,7 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, systole};
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const FOLDER: &str = "/var/lib/pacemaker/cib";
 
-/// An agent that writes down what it does to its resource.
+/// An agent that logs its actions.
 const AGENT: &str = r#"#!/bin/sh
 id=${OCF_RESOURCE_INSTANCE%%:*}
 file=/run/active.$id
@@ -121,7 +121,7 @@ fn cib(cluster: &Cluster) -> String {
     )
 }
 
-/// What the agents have done on each node.
+/// The agents' log on each node.
 fn ledgers(cluster: &Cluster) -> Vec<String> {
     cluster.nodes().iter().map(|node| cluster.sh(node, "cat /run/ledger").unwrap()).collect()
 }
@@ -130,7 +130,7 @@ fn count(ledgers: &[String], line: &str) -> usize {
     ledgers.iter().flat_map(|text| text.lines()).filter(|known| *known == line).count()
 }
 
-/// Systole would have done the same as Pacemaker, which does not notice that it was compared.
+/// Asserts that Systole would have made the same plans as Pacemaker, without disturbing Pacemaker.
 fn assert_same_plans(cluster: &Cluster) {
     let has_planned =
         |node: &&String| cluster.sh(node, "ls /var/lib/pacemaker/pengine/pe-*.bz2").is_ok();
@@ -188,7 +188,7 @@ fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
     cluster.settle();
     assert_eq!(ledgers(&cluster), before, "nothing was restarted\n{}", cluster.consoles());
 
-    // It is in charge.
+    // Systole now manages the cluster.
     cluster.must("node2", "resource create later ocf:lab:ledger op monitor interval=2s");
     cluster.settle();
     let before = ledgers(&cluster);

@@ -198,7 +198,7 @@ fn a_monitor_runs_in_the_background() {
     let start = "crm_mon -d -i 1 -p /run/own.pid -E /run/agent -e me -W";
     tools.ok("node1", start);
     tools.refuses(start, "already running");
-    // It may miss the first events.
+    // The monitor may miss the first events.
     cluster.wait("the program was called", || {
         for verb in ["disable", "enable"] {
             cluster.must("node1", &format!("resource {verb} later"));

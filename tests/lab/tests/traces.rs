@@ -1,9 +1,9 @@
-//! The traces of a failover, as a collector gets them.
+//! The traces of a failover, as a collector receives them.
 
 use serde_json::{Value, json};
 use tests_lab::{CLIENT, Cluster, UNPACKED, systole};
 
-/// A collector that takes nothing but what the protocol defines. (Others ignore what they do not know.)
+/// A strict collector that only accepts what the protocol defines. Real ones ignore unknown fields.
 const COLLECTOR: &str = r#"
 import base64, http.server, json
 from google.protobuf import json_format
@@ -45,7 +45,7 @@ class Collector(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("", 4318), Collector).serve_forever()
 "#;
 
-/// All spans that the collector has.
+/// All spans that the collector has received.
 fn spans(cluster: &Cluster) -> Vec<Value> {
     let read = |file: &str| {
         let read = format!("cat /run/{file} 2>/dev/null || true");
@@ -73,7 +73,7 @@ fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
     let lab = Cluster::lab("traces", 3).tool("systole-web", program);
     let cluster = Cluster::start_lab(lab.build().unwrap());
     cluster.make_fence_devices();
-    // If the lost node returned and became the DC, no server there would send anything.
+    // If the lost node returned and became the DC, it would have no server to export traces.
     cluster.must("node1", "property set stonith-action=off");
     cluster.must("node1", "resource create one ocf:systole:dummy");
     let home = |seen_from: &str| {
@@ -99,7 +99,7 @@ fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
     let others: Vec<&String> = cluster.nodes().iter().filter(|node| **node != lost).collect();
     cluster.wait("another node runs it", || home(others[0]).is_some_and(|node| node != lost));
 
-    // What has happened without the collector is told afterwards.
+    // Events from the collector's downtime are exported afterwards.
     let logs = || -> String {
         others.iter().map(|node| cluster.sh(node, "cat /run/web.log").unwrap()).collect()
     };
@@ -133,7 +133,7 @@ fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
     assert_eq!(fence["status"], json!({}), "{fence}");
     find(&format!("detect loss of {lost}"));
 
-    // No other node has sent the same, nothing was dropped, and the secret is in no log.
+    // No other node sent duplicates, no span was dropped, and no log contains the secret.
     let mut traces: Vec<String> =
         all.iter().filter(is_root).map(|root| root["traceId"].to_string()).collect();
     let count = traces.len();

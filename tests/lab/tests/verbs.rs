@@ -1,5 +1,4 @@
-//! The manual's map of verbs against the programs that it is about. Needs `crmsh` and `pcs`
-//! unpacked.
+//! Checks the manual's verb mapping against the real programs. Needs `crmsh` and `pcs` unpacked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -8,12 +7,12 @@ use tests_lab::UNPACKED;
 
 const PAGE: &str = include_str!("../../../manual/src/verbs.md");
 
-/// Prints what `pcs` completes in a shell: a noun and a verb on each line.
+/// Prints the shell completions of `pcs`: a noun and a verb on each line.
 const COMPLETED: &str = "from pcs import usage
 for noun, verbs in usage.generate_completion_tree_from_usage().items():
     for verb in verbs: print(noun, verb)";
 
-/// The verbs in a column of the page, by their nouns. A noun alone stands for all of its verbs.
+/// The verbs in a column of the page, by noun. A noun alone stands for all of its verbs.
 fn mapped(column: usize, program: &str) -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     let mut found: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let rows = PAGE.lines().filter(|line| line.starts_with('|'));
@@ -34,7 +33,7 @@ fn mapped(column: usize, program: &str) -> BTreeMap<&'static str, BTreeSet<&'sta
     found
 }
 
-/// Those of the program's verbs that the page lacks.
+/// The program's verbs that are missing from the page.
 fn missing(column: usize, program: &str, verbs: &[(String, String)]) -> Vec<String> {
     let mapped = mapped(column, program);
     let is_mapped = |(noun, verb): &&(String, String)| {
@@ -58,7 +57,7 @@ fn every_verb_of_pcs_and_crm_is_in_the_manual() {
     let pcs: Vec<_> = text.lines().filter_map(|line| pair(line, ' ')).collect();
     assert!(pcs.len() > 100, "{}", String::from_utf8_lossy(&told.stderr));
 
-    // Its manual has an anchor for each verb, and for each noun.
+    // The crmsh manual has an anchor for each verb and each noun.
     let text = std::fs::read_to_string(format!("{UNPACKED}/crmsh/usr/share/crmsh/crm.8.adoc"));
     let text = text.unwrap();
     let anchors = text.lines().filter_map(|line| line.strip_prefix("[[cmdhelp_"));

@@ -44,7 +44,7 @@ fn moves_and_failures(cluster: &Cluster) {
     let mut owners = vec![cluster.wait_owner(&watch, None)];
     println!("answers {:?} after the start", began.elapsed());
 
-    // A planned move: nobody is fenced.
+    // A planned move: no node is fenced.
     let since = Instant::now();
     let old = owners[0].clone();
     cluster.must(&old, &format!("node standby {old}"));
@@ -108,12 +108,12 @@ fn a_lost_address_is_recovered_long_before_its_monitor_is_due() {
     cluster.wait("both addresses are there", || home(VIP).is_some() && home(SIDE).is_some());
     cluster.settle();
 
-    // It is removed by hand.
+    // The address is removed manually.
     let node = home(VIP).unwrap();
     cluster.sh(&node, &format!("ip address del {VIP}/24 dev eth0")).unwrap();
     cluster.wait("it is added again", || home(VIP).is_some());
 
-    // Its interface goes down, and it cannot be started there again.
+    // The address's interface goes down, so it cannot be restarted there.
     let node = home(SIDE).unwrap();
     cluster.sh(&node, "ip link set side down").unwrap();
     cluster.wait("it moves", || home(SIDE).is_some_and(|new| new != node));

@@ -55,7 +55,7 @@ fn the_address_follows_the_carrier_without_a_failure() {
     cluster.wait_says("node3", "status", "Clients cannot reach vip on node1: eth0 has no carrier");
     cluster.wait_says("node3", "explain vip", "eth0 has no carrier");
 
-    // No node is better than its present one, not even the preferred one.
+    // No node is better than the current one, not even the preferred one.
     cluster.set_cable("node3", false).unwrap();
     cluster.wait_says("node3", "status", "Clients cannot reach vip on node3");
     cluster.set_cable("node2", false).unwrap();
@@ -167,7 +167,7 @@ fn addresses_of_nodes_and_of_other_resources_are_refused() {
     let change = "crm_resource --resource vip --set-parameter ip --parameter-value 10.77.0.2";
     assert!(cluster.sh("node1", change).is_err());
 
-    // Forced, it runs nowhere, and its deletion leaves the node alone.
+    // If forced, the resource runs nowhere, and deleting it does not affect the node.
     cluster.must("node1", "resource create oops ocf:systole:vip ip=10.77.0.2 --force");
     cluster.wait_says("node1", "status", "address of node node2");
     let verify = cluster.sh("node1", "! systole verify").unwrap();

@@ -1,4 +1,4 @@
-//! Two nodes, and a third machine that only votes: where others run Corosync without Pacemaker.
+//! Two nodes and a vote-only third node, the equivalent of Corosync without Pacemaker.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use tests_lab::{Bmc, Cluster, Lab};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-/// The host goes on when its daemon has ended.
+/// The host stays up after its daemon exits.
 const BOOT: [&str; 3] = ["sh", "-c", "await-recovery; systole daemon; exec sleep 1000"];
 
 /// Of three nodes, the last one only votes. It has no fence device.
@@ -29,7 +29,7 @@ fn start(name: &str) -> Cluster {
     cluster
 }
 
-/// Waits until the first two nodes have a DC and so many votes.
+/// Waits until the first two nodes have a DC and this many votes.
 fn wait_votes(cluster: &Cluster, votes: u32) {
     let is_there = |node: &&str| {
         let Ok(seen) = cluster.json(node, "cluster status") else { return false };
@@ -50,7 +50,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
     let old = cluster.wait_owner(&watch, None);
     cluster.settle_on(&["node1", "node2"]);
 
-    // It is a member for Corosync's tools, and unknown to the resource manager.
+    // The vote-only node is a member for Corosync's tools, but unknown to the resource manager.
     for node in ["node1", "node3"] {
         let votes = cluster.sh(node, "corosync-quorumtool -s").unwrap();
         assert!(votes.contains("Total votes:      3") && votes.contains("node3"), "{votes}");
@@ -70,7 +70,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
     wait_votes(&cluster, 3);
     cluster.settle_on(&["node1", "node2"]);
 
-    // Nobody fences it or waits for it.
+    // The vote-only node is neither fenced nor waited for.
     cluster.power_off("node3").unwrap();
     wait_votes(&cluster, 2);
     cluster.wait("it is missed", || status_has(&cluster, "offline, votes only"));
@@ -98,13 +98,13 @@ fn a_node_that_only_votes_can_do_more_later_and_the_other_way_round() {
     cluster.wait_formed();
     cluster.settle();
 
-    // Before it only votes, it has to stop what it runs.
+    // A node must stop its resources before it becomes vote-only.
     edit(&all, "s/name: node3/&\\n votes_only: yes/");
     let refused = cluster.must_fail("node1", "cluster reload");
     assert!(refused.contains("node node3 is still a member"), "{refused}");
     cluster.must("node3", "cluster stop");
     wait_votes(&cluster, 2);
-    // Nobody has changed its own file.
+    // Simulate that node3's own file was not updated.
     edit(&["node3"], "/votes_only/d");
     cluster.must("node1", "cluster reload");
     cluster.start_daemon("node3");

@@ -1,4 +1,4 @@
-//! The watchdogs of hosts with kernels of their own (User-Mode Linux and its `softdog`).
+//! The watchdogs of hosts with their own kernels (User-Mode Linux and its `softdog`).
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use tests_lab::{Guest, Loss, ONE_NODE, UNPACKED, Watchdogs};
 
 const GUEST: &str = include_str!("../guests/watchdog.sh");
 
-/// What a host tells, depending on an argument to the guest.
+/// Runs the guest with this argument and returns its output.
 fn story(argument: &str) -> String {
     let folder = tempfile::Builder::new().prefix("watchdog-").tempdir().unwrap();
     let path = folder.path();
@@ -19,7 +19,7 @@ fn story(argument: &str) -> String {
 #[test]
 fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
     let told = story("crash=no");
-    // `pcs stonith sbd watchdog list`: it finds the watchdog, which the daemon goes on feeding.
+    // `pcs stonith sbd watchdog list` finds the watchdog, and the daemon keeps feeding it.
     assert!(told.contains("\n  /dev/watchdog1\n"), "{told}");
     assert!(told.contains("have-watchdog=true"), "{told}");
     assert!(told.contains("the host lives without the daemon"), "{told}");
@@ -36,7 +36,7 @@ fn a_host_that_ends_itself_can_stay_off() {
     assert!(!told.contains("the host goes on"), "{told}");
 }
 
-/// Without any fence device. The others cannot ask whether the node is down.
+/// No fence device is configured, so the other nodes cannot verify that the node is down.
 #[test]
 fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
     let nodes = Watchdogs::start("watchdogs", "5s").expect("a lab (root, user-mode-linux)");

@@ -1,4 +1,4 @@
-//! `systole-web` on a running cluster, asked with curl from another host.
+//! `systole-web` on a running cluster, queried with curl from another host.
 
 use std::time::{Duration, Instant};
 
@@ -7,14 +7,14 @@ use tests_lab::{CLIENT, Cluster, PASSWORD, UNPACKED};
 
 const URL: &str = "https://10.77.0.1:7630";
 
-/// What `ann` may see and change once access rules apply.
+/// The permissions of `ann` once access rules apply.
 const RULES: &str = r#"<acls><acl_role id="part">
 <acl_permission id="part-1" kind="write" xpath="//primitive[@id='plain']"/>
 </acl_role><acl_target id="ann"><role id="part"/></acl_target></acls>"#;
 
 struct Web {
     cluster: Cluster,
-    /// The arguments of curl that say who is asking.
+    /// The authentication arguments for curl.
     who: String,
 }
 
@@ -71,7 +71,7 @@ impl Web {
     }
 }
 
-/// Uses the API as a program does that knows nothing but its description.
+/// Uses the API through a client generated only from its description.
 const PROGRAM: &str = r#"
 import sys
 sys.path.insert(0, "/run")
@@ -93,7 +93,7 @@ assert delete_resource.sync("made", client=client).applied
 print("all is well")
 "#;
 
-/// A client is made from the API's description, and works.
+/// A client generated from the API description works.
 fn generated_client(web: &Web) {
     let (status, description) =
         web.ask("GET", "/api/v1/openapi.json", "--output /run/openapi.json");
@@ -112,7 +112,7 @@ fn generated_client(web: &Web) {
     assert!(said.contains("all is well"), "{said}");
 }
 
-/// Prometheus reads the metrics, knows all alert rules, and answers what the dashboard asks.
+/// Prometheus scrapes the metrics, loads all alert rules, and answers the dashboard's queries.
 fn monitoring(web: &Web) {
     let rules = include_str!("../../../web/monitoring/alerts.yml");
     let token = web.who.rsplit(' ').next().unwrap().trim_end_matches('\'');
@@ -157,7 +157,7 @@ fn monitoring(web: &Web) {
     }
 }
 
-/// A second server shows this cluster as another one, and says so if one does not answer.
+/// A second server lists this cluster as a remote one, and reports clusters that do not respond.
 fn several_clusters(web: &Web) {
     let token = web.who.rsplit(' ').next().unwrap().trim_end_matches('\'');
     let files = "token_file = /run/web/token\nca_file = /run/web/own.crt";
@@ -174,16 +174,16 @@ fn several_clusters(web: &Web) {
         format!("curl --silent --cacert /run/own.crt {} https://10.77.0.1:7631/clusters", web.who);
     web.cluster.wait("the page has both, and one of them is silent", || {
         let page = web.cluster.sh(CLIENT, &ask).unwrap_or_default();
-        // Its own cluster, and the same one as another.
+        // The server's own cluster, and the same cluster as a remote one.
         let answers = page.matches(" of 3</td>").count();
         answers == 2 && page.matches("There has been no answer since").count() == 1
     });
 }
 
-/// The server, as the user `hacluster`, finds the same as the verbs do as root.
+/// The server, running as `hacluster`, returns the same results as the verbs do as root.
 fn same_as_verbs(web: &Web) {
     let verb = |words: &str| -> Value {
-        // The exit status tells whether something is wrong.
+        // The exit status is nonzero if there are findings.
         let text = web.cluster.sh("node1", &format!("systole --json {words} || true")).unwrap();
         serde_json::from_str(&text).unwrap()
     };
@@ -195,7 +195,7 @@ fn same_as_verbs(web: &Web) {
         ("resources/plain/relations", "resource relations plain"),
         ("fail-counts", "resource failcount"),
     ] {
-        // Devices are verified again and again, so the answers may differ for a moment.
+        // Devices are verified periodically, so the results may briefly differ.
         web.cluster.wait(&format!("{path} has what '{words}' finds"), || {
             web.get(&format!("/api/v1/{path}")) == verb(words)
         });
@@ -205,7 +205,7 @@ fn same_as_verbs(web: &Web) {
     assert_eq!(found["faults"], verb("verify --faults")["faults"]);
 }
 
-/// What has no address of its own is changed in words.
+/// Objects without a dedicated route are changed through the text syntax.
 fn entries(web: &Web) {
     let create = json!({ "text": "alert mail /bin/true recipient root@example.org" });
     let (status, done) = web.send("POST", "/api/v1/entries", &create, "");
@@ -219,7 +219,7 @@ fn entries(web: &Web) {
     assert_eq!([web.ask("DELETE", mail, "").0, web.ask("DELETE", mail, "").0], [200, 404]);
 }
 
-/// Changes beside the configuration.
+/// Restore and undo leave agent-owned state unchanged by default.
 fn agent_state(web: &Web) {
     let set = |value: &str| {
         web.cluster.must("node1", &format!("node attribute node2 db-data-status={value}"));
@@ -370,7 +370,7 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     let why = web.get("/api/v1/resources/plain/explanation");
     assert!(why["verdict"].as_str().unwrap().contains(to), "{why}");
 
-    // A failover is seen as it happens.
+    // The event stream shows a failover live.
     let watch = format!(
         "exec curl --silent --no-buffer --cacert /run/own.crt {} {URL}/api/v1/events >/run/events",
         web.who
@@ -436,7 +436,7 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     web.cluster.wait_formed();
     status_changes(&web);
 
-    // A drill goes on in the background.
+    // A drill continues in the background.
     let drills = "/api/v1/fencing/drills";
     let (status, done) = web.send("POST", drills, &json!({ "node": other }), "");
     assert_eq!((status, &done["applied"]), (200, &json!(true)), "{done}");

@@ -1,5 +1,5 @@
-//! A witness: the established `corosync-qnetd` (package corosync-qnetd) decides which half of the
-//! cluster continues.
+//! Corosync's own witness, `corosync-qnetd` (package corosync-qnetd), decides which half of the cluster
+//! continues.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn quorate(cluster: &Cluster, node: &str) -> bool {
     cluster.json(node, "cluster status").is_ok_and(|seen| seen["quorate"] == true)
 }
 
-/// The node that is quorate once the nodes are isolated. Both never are.
+/// The node that is quorate once the nodes are isolated. They are never both quorate.
 fn survivor(cluster: &Cluster) -> String {
     let quorate = |node: &str| quorate(cluster, node);
     cluster.wait("one node has lost quorum", || !quorate("node1") || !quorate("node2"));
@@ -48,7 +48,7 @@ fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
     cluster.lose_nothing("node1").unwrap();
     cluster.wait_formed();
 
-    // Without the witness none of them is.
+    // Without the witness, neither node is quorate.
     cluster.signal(CLIENT, "corosync-qnetd", nix::sys::signal::Signal::SIGKILL).unwrap();
     cluster.isolate("node1");
     let nobody = || !quorate(&cluster, "node1") && !quorate(&cluster, "node2");
@@ -74,7 +74,7 @@ fn the_address_moves_to_the_node_that_the_witness_votes_for() {
         let text = cluster.sh("node1", "corosync-quorumtool -s").unwrap();
         text.contains("Qdevice") && text.contains("A,V,NMW")
     });
-    // Its own tool on the nodes, and the established one.
+    // Both Systole's and Debian's version of the tool on the nodes.
     for tool in ["corosync-qdevice-tool -s -v", "/usr/sbin/corosync-qdevice-tool -s -v"] {
         let text = cluster.sh("node1", tool).unwrap();
         assert!(text.contains("State:\t\t\tConnected"), "{text}");
@@ -105,7 +105,7 @@ fn with_tls_on_the_nodes_encrypt_as_soon_as_the_witness_can() {
         });
     };
     wait_both("both nodes are connected in the clear", "TLS active:\t\tNo");
-    // A second one refuses to start until the first one has ended.
+    // A second instance refuses to start until the first has exited.
     let end = nix::sys::signal::Signal::SIGTERM;
     cluster.wait("the witness has ended", || {
         cluster.signal(CLIENT, "corosync-qnetd", end).unwrap() == 0
@@ -130,7 +130,7 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
     cluster.wait("two_node is gone", || !cluster.sh("node2", CONF).unwrap().contains("two_node"));
 
     cluster.must("node2", "quorum device update timeout=5000");
-    // The other node stores it a moment later.
+    // The other node stores the change a moment later.
     let stored = |text: &str| {
         cluster.wait(text, || cluster.sh("node1", CONF).unwrap().contains(text));
     };
@@ -150,7 +150,7 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
 #[test]
 fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
     const SYNC: Duration = Duration::from_secs(4);
-    /// By then the connection counts as lost, and nobody waits for the witness any more.
+    /// By then the connection counts as lost, and the node stops waiting for the witness.
     const TIMEOUT: Duration = Duration::from_secs(100);
     let boot = format!(
         "sed -i 's/timeout: 5000/timeout: {}\\n        sync_timeout: {}/' \
@@ -166,7 +166,7 @@ fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
         cluster.sh("node1", "corosync-quorumtool -s").unwrap().matches("A,V,NMW").count() == 2
     });
     cluster.signal(CLIENT, "corosync-qnetd", nix::sys::signal::Signal::SIGSTOP).unwrap();
-    // It may have started alone.
+    // The node may also have been alone at startup.
     let alone = || cluster.whole_consoles().matches("members: node1 (without quorum)").count();
     let (since, before) = (Instant::now(), alone());
     cluster.power_off("node2").unwrap();
@@ -175,7 +175,7 @@ fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
     assert!((SYNC..TIMEOUT).contains(&waited), "after {waited:?}\n{}", cluster.consoles());
 }
 
-/// Of two equal halves, the one whose own checks succeed continues.
+/// In an even split, the half whose heuristics pass continues.
 #[test]
 fn the_node_whose_checks_pass_keeps_quorum() {
     let checks = "tls: off
@@ -218,8 +218,7 @@ fn with_lms_the_last_of_three_nodes_goes_on() {
     cluster.wait("it is quorate", || quorate(&cluster, "node3"));
 }
 
-/// What `pcs quorum device add`, `update` and `remove` do: they write the file on all nodes, and one of
-/// them loads it.
+/// Emulates `pcs quorum device add`, `update` and `remove`: write the file on all nodes, then reload on one.
 #[test]
 fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
     let cluster = Cluster::start("witness-reload", 2);

@@ -12,7 +12,7 @@ use tests_lab::{CLIENT, Lab, PATIENCE, systole};
 const CLUSTERS: usize = 100;
 const BOTH: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
-/// A node's side, with a real connection.
+/// A node's witness client, with a real connection.
 struct Node {
     machine: Client,
     stream: Option<TcpStream>,
@@ -36,7 +36,7 @@ impl Node {
         Self { machine: Client::new(settings), stream: None, vote: false }
     }
 
-    /// The node is in a ring with these members.
+    /// Reports a ring with these members to the witness.
     fn ring(&mut self, now: Instant, seq: u64, members: &[NodeId]) {
         let ring = RingId { node: members[0], seq };
         self.machine.handle(now, Input::Ring { ring, members: members.to_vec() });
@@ -104,7 +104,7 @@ fn a_hundred_clusters_share_a_witness_and_each_gives_one_half_the_vote() {
     let of = |cluster| BOTH.map(|node| Node::new(cluster, node));
     let mut clusters: Vec<[Node; 2]> = (0..CLUSTERS).map(of).collect();
     let network = lab.network(CLIENT).unwrap();
-    // Until the nodes of each cluster have these votes.
+    // Waits until the nodes of each cluster have these votes.
     let mut wait = |what: &str, members: [&[NodeId]; 2], seq: u64, votes: [bool; 2]| {
         for cluster in &mut clusters {
             cluster.iter_mut().zip(members).for_each(|(node, all)| node.ring(now(), seq, all));

@@ -1,5 +1,4 @@
-//! `systole witness` as the witness of clusters that run the established programs: Debian's
-//! `corosync` with `corosync-qdevice`.
+//! `systole witness` as the witness of clusters that run Debian's `corosync` with `corosync-qdevice`.
 
 use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, PATIENCE, systole};
 
@@ -41,13 +40,13 @@ fn start_witness(lab: &Lab, tls: &str) {
     lab.spawn(CLIENT, &[program, "witness".into(), format!("--tls={tls}")]).unwrap();
 }
 
-/// What the established tool says about the witness.
+/// The witness's status, as Corosync's tool reports it.
 fn list(lab: &Lab) -> String {
     lab.sh(CLIENT, "corosync-qnetd-tool -l -v").unwrap_or_default()
 }
 
-/// The nodes lose each other, and the one with the id `first` gets the vote. Then it loses its power, and the
-/// other one gets it.
+/// The nodes are partitioned, and the node with the id `first` gets the vote. Then it loses power, and the
+/// other node gets the vote.
 fn split_and_lose(name: &str, net: &str, [first, second]: [u32; 2]) {
     let lab = builder(name, net).build().unwrap();
     start_witness(&lab, "off");
@@ -97,7 +96,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
     lab.wait_until(PATIENCE, "both nodes are connected with their certificate", || {
         list(&lab).matches("Yes (client certificate verified)").count() == 2
     });
-    // The same certificate does not open another cluster.
+    // The same certificate is not accepted for another cluster.
     lab.sh(
         "node2",
         "sed -i 's/cluster_name: deb/cluster_name: other/' /etc/corosync/corosync.conf",

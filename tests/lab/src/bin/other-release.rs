@@ -1,5 +1,5 @@
-//! The daemon as if it were of another release: `other-release LOWEST HIGHEST`, the versions of the
-//! protocol between nodes that it offers.
+//! The daemon, posing as another release: `other-release LOWEST HIGHEST` sets the range of inter-node
+//! protocol versions that it offers.
 
 #![forbid(unsafe_code)]
 

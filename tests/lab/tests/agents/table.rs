@@ -1,6 +1,6 @@
 //! The agents, their software, and how to make each fail.
 
-/// Where a resource runs.
+/// The placement of a resource.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// On one node.
@@ -18,7 +18,7 @@ pub(crate) struct Agent {
     pub(crate) kind: Kind,
     /// Class, provider and name.
     pub(crate) agent: &'static str,
-    /// Parameters, one per line; `{shared}` is a folder that all hosts share.
+    /// Parameters, one per line; `{shared}` is a directory that all hosts share.
     pub(crate) parameters: &'static str,
     /// Runs on each host before the configuration.
     pub(crate) prepare: &'static str,
@@ -29,7 +29,7 @@ pub(crate) struct Agent {
     pub(crate) break_it: &'static str,
 }
 
-/// Where each host stores the software's files.
+/// Each host's directory for the software's files.
 pub(crate) const HOME: &str = "/srv/agents";
 
 const fn single(
@@ -44,7 +44,7 @@ const fn single(
 }
 
 pub(crate) const AGENTS: &[Agent] = &[
-    // Resources of the kernel.
+    // Kernel resources.
     single(
         "address",
         "ocf:heartbeat:IPaddr2",
@@ -77,7 +77,7 @@ pub(crate) const AGENTS: &[Agent] = &[
         "test -L /srv/agents/link",
         "rm /srv/agents/link",
     ),
-    // Simple ones.
+    // Simple agents.
     single(
         "dummy",
         "ocf:heartbeat:Dummy",

@@ -62,7 +62,7 @@ fn with_the_pgsql_agent() {
 
 #[test]
 fn with_paf() {
-    // The agent finds its modules beside its real path. `systemd-tmpfiles` runs at boot.
+    // The agent finds its modules relative to its real path. `systemd-tmpfiles` runs at boot.
     let boot = format!(
         "for path in /usr/lib/ocf/resource.d/heartbeat /usr/lib/ocf/lib/heartbeat; do
             mount -t overlay paf -o lowerdir={UNPACKED}/resource-agents-paf$path:$path $path

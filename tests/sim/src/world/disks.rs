@@ -25,7 +25,7 @@ pub(super) struct Disks {
     started: BTreeMap<NodeId, u64>,
 }
 
-/// Creates a daemon's disk watcher. `continues` means that an earlier daemon left state on the host.
+/// Creates a daemon's disk watcher. `continues` means that resources or agents are still running on the host.
 pub(super) fn watcher(continues: bool) -> Watcher {
     let names = (1..=DISKS).map(|disk| format!("disk {disk}")).collect();
     let settings = Settings::new(names, &Timeouts::default()).expect("the default is sound");
