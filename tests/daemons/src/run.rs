@@ -113,7 +113,7 @@ fn check(step: &Step, tools: &Path) -> Vec<String> {
         if let Some(text) = &step.kill {
             scope.spawn(|| {
                 std::thread::sleep(KILL_AFTER);
-                // Its effect is checked through the step's own result.
+                // The step's own result shows whether the kill command worked.
                 let _ = shell(text, tools).output();
             });
         }

@@ -200,7 +200,7 @@ fn daemons_and_power_that_fail() {
         cluster.power_off(node).unwrap();
     }
     let restored = Instant::now();
-    // Its node boots last: the others must not have started it in the meantime.
+    // The resource's node boots last: the other nodes must not have started it in the meantime.
     for node in cluster.nodes().iter().filter(|node| **node != held_by[0]) {
         cluster.power_on(node).unwrap();
     }

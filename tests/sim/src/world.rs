@@ -175,7 +175,7 @@ struct World {
     counts: [u64; 5],
     writes: u64,
     cleanups: usize,
-    /// When a host last installed a view.
+    /// The time of the last view installation on any host.
     regrouped: Instant,
     loaded: bool,
     /// The time of the next idle check, and the last result.

@@ -201,7 +201,7 @@ fn links(folder: &Path, systole: &Path) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    /// A repository, its suites beside it, and a binary that lists no tools.
+    /// A repository with its suites next to it, and a binary that lists no tools.
     fn suite(runner: &str, list: &str) -> (tempfile::TempDir, Suite, PathBuf, PathBuf) {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("repository");

@@ -43,7 +43,7 @@ struct Primitive {
     class: &'static str,
     provider: Option<&'static str>,
     agent: &'static str,
-    /// Its only parameter, if any.
+    /// The only parameter, if any.
     param: Option<(&'static str, String)>,
     hosts: Vec<usize>,
     /// Nodes that have history for the primitive; all if `None`.

@@ -23,7 +23,7 @@ const PARTS: [Part; 7] = [
     Part { id: "vip", primitives: &["vip"] },
 ];
 
-/// Its successors are ordered after its promotion.
+/// The clone whose successors are ordered after its promotion.
 const PROMOTABLE: &str = "pg-clone";
 
 /// The clones come first in [`PARTS`]. They have no random predecessors.
