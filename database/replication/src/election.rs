@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timeline_counts_before_the_offset() {
+    fn timeline_takes_precedence_over_offset() {
         assert_eq!(elect("voters=b,c copies=1", &[("b", 2, 900), ("c", 3, 150)]).unwrap(), "c");
     }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_primary_can_succeed_itself_after_it_was_alone() {
+    fn only_the_primary_is_eligible_after_running_without_standbys() {
         assert!(elect("voters=b copies=0", &[("b", 3, 150)]).unwrap_err().ends_with("only on a"));
         assert_eq!(elect("voters= copies=0", &[("a", 3, 150)]).unwrap(), "a");
         assert_eq!(elect("voters=b copies=0 async=true", &[("b", 3, 150)]).unwrap(), "b");

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn other_items_are_refused() {
+    fn malformed_items_are_rejected() {
         for text in ["work_mem", "=1", "a b=1", "a=1\r2"] {
             assert!(settings(text).is_err(), "{text}");
         }

@@ -505,7 +505,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_script_again_and_another_seed_another_one() {
+    fn scripts_are_determined_by_their_seed() {
         let scripts: Vec<Script> = (0..50).map(|seed| Script::draw(3, seed)).collect();
         for (seed, script) in (0..).zip(&scripts) {
             assert_eq!(*script, Script::draw(3, seed));
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn every_script_reads_back_from_its_text() {
+    fn scripts_round_trip_through_text() {
         for hosts in [2, 3, 5] {
             for seed in 0..300 {
                 let script = Script::draw(hosts, seed);
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scenarios_can_be_read() {
+    fn stored_scenarios_parse() {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/replays");
         for file in std::fs::read_dir(folder).unwrap() {
             let path = file.unwrap().path();
@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_of_faults_are_drawn() {
+    fn all_fault_kinds_are_generated() {
         let faults = (0..400).flat_map(|seed| Script::draw(5, seed).faults);
         let mut kinds: Vec<String> = faults
             .map(|fault| {

@@ -333,7 +333,7 @@ mod tests {
     const MOVED: &str = "1.000000 node1 b1 start alpha v1\n3.000000 node2 b2 start alpha v1\n";
 
     #[test]
-    fn a_resource_that_starts_while_another_host_has_it_is_active_twice() {
+    fn detects_a_resource_active_on_two_hosts() {
         let mut evidence = evidence(MOVED);
         let found = evidence.at_most_one_active(&["alpha"]);
         assert_eq!(
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_host_stops_while_it_is_cut_off_nobody_knows_of() {
+    fn a_stop_during_a_partition_does_not_replace_a_fence() {
         let cut = |from_us, to_us, groups: [&[&str]; 2]| {
             let mut evidence = evidence(&format!("{MOVED}2.000000 node1 b1 stop alpha v1\n"));
             let groups = groups.map(|group| group.iter().map(|host| (*host).into()).collect());
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_with_other_parameters_than_its_start_is_wrong_and_stops_nothing() {
+    fn a_stop_with_changed_parameters_is_a_violation_and_has_no_effect() {
         let ledger = "1.000000 node1 b1 start alpha v1\n2.000000 node1 b1 stop alpha v2\n";
         let evidence = evidence(ledger);
         let found = evidence.stops_get_what_starts_got(&["alpha"]);
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_are_none_are_refused() {
+    fn invalid_lines_are_rejected() {
         for line in ["x", "1.5 node1 b start alpha v1", "1.000000 node1 b dance alpha v1"] {
             assert!(read(line).unwrap_err().contains("line 1"), "{line}");
         }

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_that_is_over_in_time_is_not_a_reason_to_fence() {
+    fn a_short_pause_does_not_justify_fencing() {
         let each = |faults: &str| {
             fences_allowed(&format!("hosts 3 boot 0\n{faults}").parse().unwrap()).each
         };
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_only_gets_slower_is_not_a_reason_to_fence() {
+    fn a_slow_host_does_not_justify_fencing() {
         let slow = ["lose node1 30", "lose node2 30", "hog node3", "jitter node1 200"];
         assert_eq!(allowed(3, &slow), [0, 0, 0]);
         assert_eq!(allowed(3, &["lose node1 40"]), [2, 0, 0]);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_of_others_everybody_is_a_suspect() {
+    fn all_hosts_are_suspects_without_a_healthy_majority() {
         assert_eq!(allowed(2, &["freeze node2"]), [2, 2]);
         assert_eq!(allowed(2, &["device node2 slow"]), [0, 0]);
         assert_eq!(allowed(3, &["freeze node2", "freeze node1"]), [4, 4, 4]);
@@ -180,20 +180,20 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_does_not_grow_with_the_suspects() {
+    fn the_total_limit_does_not_grow_with_the_suspects() {
         let text = "hosts 2 boot 0\nat 0 for 1 freeze node2\nat 9 for 1 one-way node1 node2\n";
         let allowed = fences_allowed(&text.parse().unwrap());
         assert_eq!((allowed.each, allowed.all), (vec![4, 4], 6));
     }
 
     #[test]
-    fn each_outage_of_a_flapping_cable_is_a_reason() {
+    fn each_outage_of_a_flapping_cable_justifies_fencing() {
         let text = "hosts 3 boot 0\nat 0 for 2100 flap node2\n";
         assert_eq!(fences_allowed(&text.parse().unwrap()).each, [0, 5, 0]);
     }
 
     #[test]
-    fn where_nobody_has_quorum_nobody_is_fenced() {
+    fn no_fence_is_allowed_without_a_quorate_partition() {
         assert_eq!(allowed(3, &["split node1 node2 node3"]), [0, 0, 0]);
         assert_eq!(allowed(5, &["split node1,node2 node3,node4 node5"]), [0; 5]);
         assert_eq!(allowed(2, &["split node1 node2"]), [2, 2]);

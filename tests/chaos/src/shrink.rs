@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_matter_is_left_out() {
+    fn removes_irrelevant_items() {
         let list: Vec<u32> = (0..20).collect();
         let needed = |list: &[u32]| list.contains(&3) && list.contains(&17);
         assert_eq!(shrink(&list, 200, needed), [3, 17]);
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn it_asks_no_more_often_than_it_may() {
+    fn respects_the_attempt_limit() {
         let mut asked = 0;
         let list: Vec<u32> = (0..20).collect();
         let left = shrink(&list, 5, |list| {
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_which_all_is_needed_stays_as_it_is() {
+    fn a_minimal_list_is_unchanged() {
         let list = [1, 2, 3, 4];
         assert_eq!(shrink(&list, 100, |shorter| shorter.len() == 4), list);
         assert_eq!(shrink(&list[..1], 100, |_| true), [1]);

@@ -98,7 +98,7 @@ fn inputs(name: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn nothing_that_is_read_does_harm() {
+fn corpus_and_mutations_pass_all_targets() {
     let seed = setting("SYSTOLE_FUZZ_SEED", 1);
     let mutations = setting("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
     // Save the input first, because a stack overflow leaves no other trace.
@@ -124,7 +124,7 @@ fn nothing_that_is_read_does_harm() {
 }
 
 #[test]
-fn what_the_program_makes_itself_is_worth_to_start_from() {
+fn enough_seed_inputs_are_generated() {
     for (name, least) in [("ring", 10), ("packet", 10), ("ipmi", 6)] {
         let made = tests_fuzz::made(name).len();
         assert!(made >= least, "{name}: {made} inputs");

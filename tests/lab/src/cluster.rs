@@ -145,7 +145,7 @@ mod tests {
     use super::corosync_conf;
 
     #[test]
-    fn two_nodes_say_so() {
+    fn a_two_node_cluster_sets_two_node() {
         let names = ["node1".to_owned(), "node2".to_owned()];
         let conf = corosync_conf(&names, "    token: 500\n");
         assert!(conf.contains("two_node: 1") && conf.contains("token: 500"));

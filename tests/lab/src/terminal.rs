@@ -89,7 +89,7 @@ mod tests {
     use super::drawn;
 
     #[test]
-    fn the_screen_is_what_was_written_last_in_each_place() {
+    fn the_screen_shows_the_last_write_to_each_cell() {
         let written =
             "$ watch\n\x1b[?1049h\x1b[1;1H\x1b[1mone two\x1b[2;3Hthree\x1b[0m\x1b[1;5Hsix";
         assert_eq!(drawn(written).trim_end(), "one six\n  three");

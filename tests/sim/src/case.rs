@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_case_that_was_written_down_is_the_same_case() {
+    fn a_case_round_trips_through_text() {
         for seed in 1..300 {
             let nodes = 2 + (seed % 8) as u32;
             let case = Case::of(&Scenario { nodes, seed, chaos_ms: 40_000, trace: false });
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_faults_that_matter_are_left_of_a_case_that_fails() {
+    fn shrinking_keeps_only_the_relevant_faults() {
         let scenario = Scenario { nodes: 5, seed: 7, chaos_ms: 60_000, trace: false };
         let case = Case::of(&scenario);
         let (one, other) = (case.faults[2].clone(), case.faults[9].clone());

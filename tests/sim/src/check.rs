@@ -700,7 +700,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_instances_of_a_clone_on_one_host_are_noticed() {
+    fn detects_two_instances_of_a_clone_on_one_host() {
         let violates = |host: u32, start: &str| {
             let mut checker = Checker::default();
             checker.instance_started("net", "4:7:0:dc", NodeId(1));

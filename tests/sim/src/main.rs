@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_a_violation_with_its_text_and_place() {
+    fn a_panic_is_a_violation_with_its_message_and_location() {
         keep_panics();
         let report = contained(|| panic!("an invariant of the ring is broken"));
         let violation = report.violation.unwrap_or_default();

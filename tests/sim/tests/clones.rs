@@ -17,7 +17,7 @@ fn holds(story: &'static str) {
 }
 
 #[test]
-fn what_is_promoted_on_a_remote_node_stays_so_without_the_member_in_between() {
+fn a_remote_instance_stays_promoted_when_its_connection_host_is_lost() {
     holds(
         "with far pg
          at 0s on node1 move far to node2
@@ -30,7 +30,7 @@ fn what_is_promoted_on_a_remote_node_stays_so_without_the_member_in_between() {
 }
 
 #[test]
-fn a_remote_node_that_was_promoted_is_fenced_before_another_one_is() {
+fn a_promoted_remote_node_is_fenced_before_the_next_promotion() {
     holds(
         "with far pg
          at 0s expect pg promoted on far
@@ -43,7 +43,7 @@ fn a_remote_node_that_was_promoted_is_fenced_before_another_one_is() {
 }
 
 #[test]
-fn a_guest_node_gets_its_instances_back_with_its_machine() {
+fn a_guest_nodes_instances_recover_with_its_vm() {
     holds(
         "with guest net lb
          at 0s vm dies
@@ -53,7 +53,7 @@ fn a_guest_node_gets_its_instances_back_with_its_machine() {
 }
 
 #[test]
-fn what_is_in_a_bundle_comes_back_with_its_container() {
+fn a_bundled_resource_recovers_with_its_container() {
     holds(
         "with bundle
          at 0s expect app on far
@@ -65,7 +65,7 @@ fn what_is_in_a_bundle_comes_back_with_its_container() {
 
 /// The node is in standby when its daemon returns, so that nothing is started there.
 #[test]
-fn nobody_else_is_promoted_before_the_one_that_a_lost_daemon_has_left_is_found() {
+fn promotion_waits_for_the_probe_of_a_crashed_daemons_instance() {
     holds(
         "with pg
          at 0s on node1 promote pg on node3

@@ -3,7 +3,7 @@
 use tests_sim::{Scenario, fence_that_does_nothing};
 
 #[test]
-fn a_node_that_is_told_of_its_own_fence_stops_what_it_runs_or_restarts() {
+fn a_node_notified_of_its_own_fence_stops_its_resources_or_reboots() {
     for reaction in ["stop", "panic"] {
         for nodes in [3, 5] {
             for seed in 1..=2 {

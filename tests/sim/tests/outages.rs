@@ -12,11 +12,11 @@ fn holds(script: fn(&Scenario) -> Report, sizes: &[u32], seeds: u64) {
 }
 
 #[test]
-fn a_node_that_is_back_before_its_fence_is_not_fenced_again_and_again() {
+fn a_node_that_returns_before_its_fence_causes_no_fence_loop() {
     holds(short_outages, &[3, 5], 2);
 }
 
 #[test]
-fn what_a_lost_dc_has_migrated_is_not_started_elsewhere_as_well() {
+fn a_resource_migrated_by_a_lost_dc_is_not_started_twice() {
     holds(cut_off_migration, &[5], 8);
 }

@@ -17,6 +17,6 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
 }
 
 #[test]
-fn a_node_that_is_two_releases_ahead_disturbs_nobody() {
+fn a_node_two_releases_ahead_does_not_disturb_the_cluster() {
     holds(incompatible_release);
 }

@@ -19,7 +19,7 @@ fn with_room(story: &str) -> Told {
 }
 
 #[test]
-fn clusters_do_what_the_stories_say() {
+fn text_scenarios_match_their_expected_traces() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
     let entries = std::fs::read_dir(&folder).expect("there are stories");
     let mut files: Vec<PathBuf> =

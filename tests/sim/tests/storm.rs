@@ -14,7 +14,7 @@ fn with_room(script: fn(&Scenario) -> tests_sim::Report, scenario: &Scenario) ->
 }
 
 #[test]
-fn nodes_that_cannot_stop_anything_are_fenced_and_come_back() {
+fn nodes_whose_stops_all_fail_are_fenced_and_rejoin() {
     for nodes in [3, 5] {
         for seed in 1..=4 {
             let scenario = Scenario { nodes, seed, chaos_ms: 0, trace: false };
@@ -35,7 +35,7 @@ fn holds(script: fn(&Scenario) -> tests_sim::Report) {
 }
 
 #[test]
-fn of_two_nodes_that_lose_each_other_exactly_one_is_fenced() {
+fn a_two_node_fence_race_has_exactly_one_loser() {
     for seed in 1..=30 {
         let scenario = Scenario { nodes: 2, seed, chaos_ms: 0, trace: false };
         assert_eq!(with_room(two_nodes_apart, &scenario), None, "seed {seed}");
@@ -48,6 +48,6 @@ fn a_resource_that_cannot_be_stopped_is_blocked_after_two_fences() {
 }
 
 #[test]
-fn an_agent_that_refuses_everything_has_nobody_fenced() {
+fn an_agent_that_rejects_its_parameters_causes_no_fencing() {
     holds(refused_everywhere);
 }

@@ -15,7 +15,7 @@ fn wrong(cluster: &str, steps: &str) -> Vec<String> {
 }
 
 #[test]
-fn two_of_five_nodes_go_on_once_the_others_are_shut_down() {
+fn two_of_five_nodes_keep_quorum_after_clean_shutdowns() {
     let wrong = wrong(
         DOWNSCALE,
         "at 0s shut down node5
@@ -31,7 +31,7 @@ fn two_of_five_nodes_go_on_once_the_others_are_shut_down() {
 }
 
 #[test]
-fn two_of_five_nodes_do_not_go_on_if_the_others_are_lost() {
+fn two_of_five_nodes_lose_quorum_if_the_others_are_lost() {
     let wrong = wrong(
         DOWNSCALE,
         "at 0s power off node5
@@ -44,7 +44,7 @@ fn two_of_five_nodes_do_not_go_on_if_the_others_are_lost() {
 }
 
 #[test]
-fn of_two_halves_the_one_with_the_first_node_of_a_list_goes_on() {
+fn the_first_listed_tie_breaker_decides_an_even_split() {
     let wrong = wrong(
         "nodes 4\ntie-breaker node3 node1\n",
         "at 5s partition node1 node2 | node3 node4
@@ -58,7 +58,7 @@ fn of_two_halves_the_one_with_the_first_node_of_a_list_goes_on() {
 }
 
 #[test]
-fn of_two_nodes_one_goes_on_with_the_vote_of_a_third_that_only_votes() {
+fn one_of_two_nodes_keeps_quorum_with_a_vote_only_node() {
     let wrong = wrong(
         "votes-only node3\n",
         "at 0s on node3 set maintenance-mode=true
@@ -75,7 +75,7 @@ fn of_two_nodes_one_goes_on_with_the_vote_of_a_third_that_only_votes() {
 
 /// The same grace period applies as for any other lost node.
 #[test]
-fn nothing_is_stopped_if_the_decisive_vote_is_missing_for_a_moment() {
+fn a_brief_loss_of_the_deciding_vote_stops_no_resource() {
     let wrong = wrong(
         "votes-only node3\noption stonith-action=off\n",
         "at 0s power off node2
@@ -90,7 +90,7 @@ fn nothing_is_stopped_if_the_decisive_vote_is_missing_for_a_moment() {
 }
 
 #[test]
-fn nobody_fences_a_node_that_only_votes_or_waits_for_it() {
+fn a_vote_only_node_is_neither_fenced_nor_waited_for() {
     let wrong = wrong(
         "votes-only node3\n",
         "at 0s power off node3
@@ -109,7 +109,7 @@ fn nobody_fences_a_node_that_only_votes_or_waits_for_it() {
 
 /// The absent node may have continued without this one, and have a different configuration.
 #[test]
-fn a_node_that_starts_with_nobody_but_one_that_only_votes_waits_for_the_others() {
+fn a_node_starting_with_only_a_vote_only_peer_waits_for_the_others() {
     let wrong = wrong(
         "votes-only node3\n",
         "at 0s power off node1 node2 node3
@@ -157,7 +157,7 @@ const BOTH_HAVE_THE_VOTE: &str = "nodes 2
 ";
 
 #[test]
-fn of_two_nodes_with_the_vote_only_the_one_that_has_fenced_the_other_acknowledges_changes() {
+fn with_lingering_votes_only_the_fence_winner_acknowledges_changes() {
     let wrong = wrong(
         BOTH_HAVE_THE_VOTE,
         "at 20s on node1 write change-a
@@ -181,7 +181,7 @@ fn of_two_nodes_with_the_vote_only_the_one_that_has_fenced_the_other_acknowledge
 /// Both nodes feed their watchdogs, so no resource moves. Only `web` stops: node2 plans to recover `db`,
 /// which `web` depends on. That stop needs no fence, but the starts after it do.
 #[test]
-fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
+fn with_lingering_votes_nodes_do_not_rely_on_the_peers_watchdog() {
     let wrong = wrong(
         BOTH_HAVE_THE_VOTE,
         "with watchdogs
@@ -198,7 +198,7 @@ fn two_nodes_with_the_vote_do_not_count_on_the_watchdog_of_the_other() {
 }
 
 #[test]
-fn of_two_halves_with_the_vote_one_fences_the_other() {
+fn with_lingering_votes_one_half_fences_the_other() {
     let wrong = wrong(
         "nodes 4\nwitness\nlingering-votes\n",
         "at 0s node1 does not reach the witness

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_earlier_version_has_must_not_change() {
+    fn messages_of_earlier_versions_must_not_change() {
         let known = "2 A: 01\n3 B: 02\n";
         // The examples, the expected changed messages, and the expected broken messages.
         type Case =

@@ -223,7 +223,7 @@ sys.exit(1)
 "#;
 
     #[test]
-    fn every_list_has_as_many_cases_as_its_first_line_says() {
+    fn every_list_matches_the_count_in_its_first_line() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for name in OFFLINE.into_iter().chain([DAEMONS]) {
             let suite = Suite { name, folder: PathBuf::new() };
@@ -236,7 +236,7 @@ sys.exit(1)
     }
 
     #[test]
-    fn what_is_not_run_has_a_reason_and_is_on_no_list() {
+    fn omitted_cases_have_a_reason_and_are_not_listed() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let listed = Suite { name: DAEMONS, folder: PathBuf::new() }.listed(&root).unwrap();
         let text = std::fs::read_to_string(root.join("tests/conformance/daemons-omitted.txt"));
@@ -255,7 +255,7 @@ sys.exit(1)
     }
 
     #[test]
-    fn what_is_listed_and_does_not_pass_fails() {
+    fn a_failing_listed_case_fails_the_check() {
         let (_folder, suite, root, systole) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
         assert_eq!(suite.failures(&root, &systole).unwrap(), ["upgrade: b"]);
         assert!(suite.update(&root, &systole).is_err(), "what is lost stays on the list");

@@ -145,20 +145,20 @@ fn pure_crates_use_pure_crates_and_data_only() {
 }
 
 #[test]
-fn membership_knows_nothing_of_cib_and_crm() {
+fn membership_does_not_depend_on_cib_or_crm() {
     check("rule 3", |name, used| {
         !name.starts_with("membership-") || !(used.starts_with("cib-") || used.starts_with("crm-"))
     });
 }
 
 #[test]
-fn the_cib_knows_nothing_of_the_crm() {
+fn cib_does_not_depend_on_crm() {
     check("rule 2", |name, used| !name.starts_with("cib-") || !used.starts_with("crm-"));
 }
 
 /// `cib-model` reads and writes CIBs for them.
 #[test]
-fn the_machines_on_top_of_the_cib_do_not_touch_xml() {
+fn state_machines_above_the_cib_do_not_depend_on_xml() {
     let machines = ["crm-attributes", "crm-controller", "crm-executor", "crm-fencer"];
     check("rule 5", |name, used| !machines.contains(&name) || used != "cib-xml");
 }

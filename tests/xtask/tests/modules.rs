@@ -71,7 +71,7 @@ fn circles(source: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn circles_are_found_whatever_the_root_imports() {
+fn cycles_are_found_regardless_of_root_imports() {
     let folder = tempfile::tempdir().expect("there is room for a folder");
     let write = |name: &str, text: &str| {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
@@ -86,7 +86,7 @@ fn circles_are_found_whatever_the_root_imports() {
 }
 
 #[test]
-fn no_modules_use_each_other_in_a_circle() {
+fn modules_have_no_dependency_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let crates = entries(&root).into_iter().flat_map(|house| entries(&house));
     for folder in crates.filter(|folder| folder.join("Cargo.toml").exists()) {

@@ -478,7 +478,7 @@ mod tests {
     use super::{Shape, State};
 
     #[test]
-    fn every_shape_is_a_valid_cib_with_something_to_do() {
+    fn every_shape_is_a_valid_cib_with_planned_actions() {
         for state in [State::NodeLost, State::Cold] {
             for (spread, independent) in [(None, false), (Some(2), false), (None, true)] {
                 let shape = Shape { nodes: 5, resources: 100, state, spread, independent };

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_of_what_was_measured() {
+    fn quantiles_are_measured_values() {
         let times = (1..=100).rev().map(Duration::from_millis).collect();
         let times = Times::new("x".into(), times, Duration::from_secs(2));
         assert_eq!(times.quantile(50), Duration::from_millis(50));

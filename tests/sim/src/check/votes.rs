@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_nodes_are_expected_and_those_that_have_left_are_not() {
+    fn expected_votes_include_lost_nodes_but_not_departed_ones() {
         assert!(!Run::begin().may_be_quorate(&[1, 2]), "nodes 3 to 5 are lost");
 
         let mut run = Run::begin();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_back_is_expected_by_those_that_know() {
+    fn a_rejoined_node_is_expected_by_members_that_saw_it_rejoin() {
         let mut run = Run::begin();
         run.leaves(5, &[1, 2, 3, 4]);
         run.leaves(4, &[1, 2, 3]);

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drawn_orders_are_checked_in_both_directions() {
+    fn random_orderings_are_checked_in_both_directions() {
         let has_it =
             |w: &Workload| drawn(*w).iter().any(|(a, b)| (a.id, b.id) == (PROMOTABLE, "vip"));
         let workload = (0..200).map(Workload::of).find(has_it).unwrap();
