@@ -1,25 +1,23 @@
-//! Decides which fences were needed (invariant 5, "nobody is fenced without need").
+//! Decides which fences are justified (invariant 5: no node is fenced unnecessarily).
 //!
-//! Each fault has suspects: hosts that the others may consider lost or broken because of it. A
-//! suspect may be fenced twice for each of its faults, because the first fence may hit the host
-//! after it has rebooted, or the host may be back before the fault is over. Each outage of a
-//! flapping cable counts as another fault. No other host may be fenced. But if the hosts that are
-//! not suspects have no majority, they may consider each other lost as well: then all hosts are
-//! suspects, and only the total is limited.
+//! Each fault has suspects: hosts that the others may consider lost or broken because of it. A suspect may be
+//! fenced twice per fault, because the first fence may hit the host after it has rebooted, or the host may be
+//! back before the fault is over. Each outage of a flapping cable counts as another fault. No other host may
+//! be fenced. But if the remaining hosts have no majority, they may consider each other lost as well: then
+//! all hosts are suspects, and only the total is limited.
 //!
-//! A pause or a partition that is over in time, with nothing else going on, is no reason to fence
-//! anybody. Neither are a busy host, a link that loses a third of its packets or delays them, and a
-//! clock that is set, however long.
+//! A sufficiently short pause or partition without a concurrent fault never justifies fencing. Neither do CPU
+//! load, a link that delays packets or loses a third of them, or a clock step, regardless of duration.
 
 use crate::faults::{Command, Fault, Host, Kind, OUTAGE_MS, Script};
 
 /// The number of fences of a suspect for one fault.
 const PER_FAULT: usize = 2;
 
-/// The time between two faults after which the first one no longer matters.
+/// Faults at least this far apart are independent.
 const APART_MS: u64 = 4_000;
 
-/// The loss of packets that never makes a host a suspect.
+/// The highest packet loss that never makes a host a suspect.
 const LOSS_PERCENT_MAX: u8 = 30;
 
 /// The hosts that may be fenced because of a fault.
@@ -51,13 +49,12 @@ fn suspects(kind: &Kind, hosts: usize) -> Vec<Host> {
     }
 }
 
-/// How long a host may be out of reach without being fenced: the token timeout, less the time that a
-/// host takes to return.
+/// How long a host may be unreachable without being fenced: the token timeout minus the time to rejoin.
 fn patience_ms(hosts: usize) -> u64 {
     2_350 + 650 * (hosts as u64 - 2)
 }
 
-/// Whether a host only gets slower, so that the others never have to consider it lost.
+/// Whether the fault only slows a host down, so that the others never have to declare it lost.
 fn is_slow(kind: &Kind) -> bool {
     matches!(kind, Kind::Hog(_) | Kind::Jitter(..) | Kind::Lose(_, ..=LOSS_PERCENT_MAX))
 }
@@ -94,7 +91,6 @@ pub struct Allowed {
     pub all: usize,
 }
 
-/// How often hosts may be fenced.
 pub fn fences_allowed(script: &Script) -> Allowed {
     let hosts = 1..=script.hosts;
     let mut causes: Vec<(usize, Vec<Host>)> = script
@@ -146,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_that_is_over_in_time_is_not_a_reason_to_fence() {
+    fn a_short_pause_does_not_justify_fencing() {
         let each = |faults: &str| {
             fences_allowed(&format!("hosts 3 boot 0\n{faults}").parse().unwrap()).each
         };
@@ -159,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_only_gets_slower_is_not_a_reason_to_fence() {
+    fn a_slow_host_does_not_justify_fencing() {
         let slow = ["lose node1 30", "lose node2 30", "hog node3", "jitter node1 200"];
         assert_eq!(allowed(3, &slow), [0, 0, 0]);
         assert_eq!(allowed(3, &["lose node1 40"]), [2, 0, 0]);
@@ -176,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_of_others_everybody_is_a_suspect() {
+    fn all_hosts_are_suspects_without_a_healthy_majority() {
         assert_eq!(allowed(2, &["freeze node2"]), [2, 2]);
         assert_eq!(allowed(2, &["device node2 slow"]), [0, 0]);
         assert_eq!(allowed(3, &["freeze node2", "freeze node1"]), [4, 4, 4]);
@@ -184,20 +180,20 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_does_not_grow_with_the_suspects() {
+    fn the_total_limit_does_not_grow_with_the_suspects() {
         let text = "hosts 2 boot 0\nat 0 for 1 freeze node2\nat 9 for 1 one-way node1 node2\n";
         let allowed = fences_allowed(&text.parse().unwrap());
         assert_eq!((allowed.each, allowed.all), (vec![4, 4], 6));
     }
 
     #[test]
-    fn each_outage_of_a_flapping_cable_is_a_reason() {
+    fn each_outage_of_a_flapping_cable_justifies_fencing() {
         let text = "hosts 3 boot 0\nat 0 for 2100 flap node2\n";
         assert_eq!(fences_allowed(&text.parse().unwrap()).each, [0, 5, 0]);
     }
 
     #[test]
-    fn where_nobody_has_quorum_nobody_is_fenced() {
+    fn no_fence_is_allowed_without_a_quorate_partition() {
         assert_eq!(allowed(3, &["split node1 node2 node3"]), [0, 0, 0]);
         assert_eq!(allowed(5, &["split node1,node2 node3,node4 node5"]), [0; 5]);
         assert_eq!(allowed(2, &["split node1 node2"]), [2, 2]);

@@ -10,7 +10,7 @@ use tests_fuzz::TARGETS;
 /// The default number of mutations for each target.
 const MUTATIONS: u64 = 300;
 
-/// Tokens of the languages.
+/// Tokens of the input languages.
 const PIECES: [&str; 24] = [
     "<",
     ">",
@@ -98,13 +98,13 @@ fn inputs(name: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn nothing_that_is_read_does_harm() {
+fn corpus_and_mutations_pass_all_targets() {
     let seed = setting("SYSTOLE_FUZZ_SEED", 1);
     let mutations = setting("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
-    // The input is stored first, because a stack overflow leaves no other trace.
+    // Save the input first, because a stack overflow leaves no other trace.
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fuzz-input");
     println!("The failing input is in {}: add it to the target's corpus.", kept.display());
-    // It is overwritten in place: ext4 flushes a file that was emptied and written again.
+    // Overwrite in place: ext4 flushes a file that is truncated and rewritten.
     let file = std::fs::File::create(&kept).expect("there is room for the input");
     for (name, check) in TARGETS {
         println!("{name}: SYSTOLE_FUZZ_SEED={seed} SYSTOLE_FUZZ_MUTATIONS={mutations}");
@@ -124,7 +124,7 @@ fn nothing_that_is_read_does_harm() {
 }
 
 #[test]
-fn what_the_program_makes_itself_is_worth_to_start_from() {
+fn enough_seed_inputs_are_generated() {
     for (name, least) in [("ring", 10), ("packet", 10), ("ipmi", 6)] {
         let made = tests_fuzz::made(name).len();
         assert!(made >= least, "{name}: {made} inputs");

@@ -67,7 +67,7 @@ const DRIVERS: [&str; 6] = [
     "membership-witness",
 ];
 
-/// Licences that are compatible with that of this project.
+/// Licences that are compatible with this project's.
 const LICENCES: [&str; 9] = [
     "Apache-2.0",
     "BSD-3-Clause",
@@ -102,7 +102,7 @@ fn packages() -> Vec<Value> {
     metadata(&["--no-deps"])
 }
 
-/// The same with all dependencies.
+/// The packages of the workspace and all their dependencies.
 fn all_packages() -> Vec<Value> {
     let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     metadata(&["--filter-platform", &platform])
@@ -145,25 +145,25 @@ fn pure_crates_use_pure_crates_and_data_only() {
 }
 
 #[test]
-fn membership_knows_nothing_of_cib_and_crm() {
+fn membership_does_not_depend_on_cib_or_crm() {
     check("rule 3", |name, used| {
         !name.starts_with("membership-") || !(used.starts_with("cib-") || used.starts_with("crm-"))
     });
 }
 
 #[test]
-fn the_cib_knows_nothing_of_the_crm() {
+fn cib_does_not_depend_on_crm() {
     check("rule 2", |name, used| !name.starts_with("cib-") || !used.starts_with("crm-"));
 }
 
 /// `cib-model` reads and writes CIBs for them.
 #[test]
-fn the_machines_on_top_of_the_cib_do_not_touch_xml() {
+fn state_machines_above_the_cib_do_not_depend_on_xml() {
     let machines = ["crm-attributes", "crm-controller", "crm-executor", "crm-fencer"];
     check("rule 5", |name, used| !machines.contains(&name) || used != "cib-xml");
 }
 
-/// A node holds documents, and passes them on.
+/// `crm-node` only stores and forwards documents.
 #[test]
 fn a_node_reads_no_attribute_of_a_document() {
     for file in sources("crm-node") {
@@ -282,7 +282,7 @@ fn only_listed_crates_are_built_in_two_versions() {
     assert_eq!(twice, TWICE);
 }
 
-/// Crates that call the operating system where no safe interface has what they need.
+/// Crates that make system calls for which no safe interface is sufficient.
 const UNSAFE: [&str; 12] = [
     "cli-hosts",
     "cli-systole",
