@@ -126,7 +126,6 @@ pub enum Condition {
 
 /// A field that a date specification may bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum DateField {
     Year,
     Month,
@@ -142,7 +141,6 @@ pub enum DateField {
 
 /// Operations of an attribute condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum Comparison {
     Defined,
     NotDefined,
@@ -156,7 +154,6 @@ pub enum Comparison {
 
 /// The type used for a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum ValueKind {
     String,
     Integer,

@@ -13,7 +13,6 @@ use crate::text::{scan_int, scan_prefix};
 
 /// How the execution of an operation ended, apart from the agent's exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum ExecStatus {
     Unknown,
     Pending,

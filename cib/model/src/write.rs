@@ -55,10 +55,7 @@ pub enum RemotePresence {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
     /// Whether this partition has quorum, and the id of its DC.
-    Partition {
-        quorate: bool,
-        dc: String,
-    },
+    Partition { quorate: bool, dc: String },
     /// The configured nodes.
     Nodes(Vec<NodeIdentity>),
     /// The node with this id is no longer part of the cluster.
@@ -131,10 +128,7 @@ pub enum Update {
         reason: Option<String>,
     },
     /// Sets or clears a node's standby mode.
-    Standby {
-        node: NodeIdentity,
-        standby: bool,
-    },
+    Standby { node: NodeIdentity, standby: bool },
 }
 
 /// One resource's history on a node.
@@ -216,9 +210,7 @@ pub enum Edit {
         xml: String,
     },
     /// Remove everything that an XPath expression selects.
-    Delete {
-        xpath: String,
-    },
+    Delete { xpath: String },
 }
 
 /// The cluster options that the cluster itself writes.

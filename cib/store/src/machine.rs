@@ -119,10 +119,7 @@ pub enum Input {
         expected_votes: u32,
     },
     /// A message arrived in order.
-    Delivered {
-        sender: NodeId,
-        message: Message,
-    },
+    Delivered { sender: NodeId, message: Message },
     /// A local client requests a change. Queries are answered from [`Store::snapshot`].
     Request {
         /// Identifies the request in the reply; unique among pending requests.
@@ -153,10 +150,7 @@ pub enum Effect {
         version: Version,
     },
     /// The reply to a request.
-    Reply {
-        id: u64,
-        result: Result<(), StoreError>,
-    },
+    Reply { id: u64, result: Result<(), StoreError> },
     /// The CIB changed.
     Changed {
         /// The version before.
@@ -184,9 +178,7 @@ pub enum Effect {
     /// A disk write hangs without reporting an error; the text describes it.
     CannotWrite(String),
     /// All members of the view have the same CIB.
-    Synced {
-        version: Version,
-    },
+    Synced { version: Version },
 }
 
 /// The author, kind and time of a change.

@@ -131,10 +131,7 @@ pub enum Message {
         history: Vec<Lineage>,
     },
     /// The sender cannot read the CIB in [`Message::Full`].
-    Unreadable {
-        view: u64,
-        reason: String,
-    },
+    Unreadable { view: u64, reason: String },
     /// The sender's disk holds this version.
     Persisted {
         /// The term in which the version was written.
@@ -148,9 +145,7 @@ pub enum Message {
         xml: String,
     },
     /// Precedes [`Message::State`] if the sender knows of a reserved generation that its CIB does not have.
-    Reserved {
-        generation: u64,
-    },
+    Reserved { generation: u64 },
 }
 
 /// The bytes are not a valid message.

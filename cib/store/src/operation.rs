@@ -52,9 +52,7 @@ pub enum Operation {
         xml: Option<String>,
     },
     /// Deletes everything that an XPath expression selects.
-    DeleteAll {
-        xpath: String,
-    },
+    DeleteAll { xpath: String },
     /// Replaces the element with the same name and id.
     Replace {
         /// The search scope.
@@ -63,9 +61,7 @@ pub enum Operation {
         xml: String,
     },
     /// Applies a patchset of format 2.
-    Patch {
-        xml: String,
-    },
+    Patch { xml: String },
     /// Removes the complete configuration and status.
     Erase,
     /// Increments `epoch` without changing the configuration.

@@ -22,18 +22,11 @@ const STOP_TIME: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Move a resource to a node, and keep it there.
-    Move {
-        resource: String,
-        node: String,
-    },
+    Move { resource: String, node: String },
     /// Clear the constraint created by a move.
-    Clear {
-        resource: String,
-    },
+    Clear { resource: String },
     /// Stop a resource and start it again.
-    Restart {
-        resource: String,
-    },
+    Restart { resource: String },
     /// Clear failures, and probe again.
     CleanUp {
         /// Limit to this resource.

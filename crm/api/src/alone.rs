@@ -15,9 +15,7 @@ pub enum Command {
         params: Vec<(String, String)>,
     },
     /// Fencer: remove a device.
-    RemoveDevice {
-        id: String,
-    },
+    RemoveDevice { id: String },
     /// Fencer: add devices to a level.
     AddLevel {
         /// A node's name, a pattern after `@`, or a node attribute as `NAME=VALUE`.
@@ -43,26 +41,15 @@ pub enum Command {
         client: u32,
     },
     /// Executor: add a resource, or replace it.
-    AddResource {
-        id: String,
-        agent: Agent,
-    },
+    AddResource { id: String, agent: Agent },
     /// Executor: remove a resource if it exists.
-    RemoveResource {
-        id: String,
-    },
+    RemoveResource { id: String },
     /// Executor: return the agent of a resource.
-    GetResource {
-        id: String,
-    },
+    GetResource { id: String },
     /// Executor: execute an operation on a resource. Results are delivered as events.
     Execute(Box<Call>),
     /// Executor: cancel a recurring or queued operation.
-    Cancel {
-        resource: String,
-        action: String,
-        interval_ms: u64,
-    },
+    Cancel { resource: String, action: String, interval_ms: u64 },
 }
 
 /// An operation on a resource.

@@ -64,19 +64,13 @@ pub enum Request {
         tag: Option<String>,
     },
     /// Confirm that a node is down.
-    ConfirmFenced {
-        target: String,
-    },
+    ConfirmFenced { target: String },
     /// The fencing history.
     FencingHistory,
     /// Clear the fencing history of one node, or all of it.
-    ClearFencingHistory {
-        target: Option<String>,
-    },
+    ClearFencingHistory { target: Option<String> },
     /// The devices that can fence a node (`None`: all devices).
-    FencingDevices {
-        target: Option<String>,
-    },
+    FencingDevices { target: Option<String> },
     /// Clear the resource state on nodes, so that the resources are probed again.
     ForgetResource {
         /// The node; `None` for all.
@@ -416,9 +410,7 @@ pub enum EventKind {
         quorate: bool,
     },
     /// A new ring is being formed: nothing is delivered until the next membership.
-    Gathering {
-        reason: String,
-    },
+    Gathering { reason: String },
     /// The CIB has changed. Details are sent only to clients that are not subject to ACLs.
     CibChanged(Option<CibChanges>),
     /// An agent's result.
@@ -433,10 +425,7 @@ pub enum EventKind {
         reason: String,
     },
     /// Fencing has started.
-    FencingBegun {
-        target: String,
-        action: String,
-    },
+    FencingBegun { target: String, action: String },
     /// Fencing has ended.
     FencingEnded {
         target: String,

@@ -115,10 +115,7 @@ pub enum Message {
         was_quorate: bool,
     },
     /// Removes all of a node's attributes whose name starts with the prefix (all if empty).
-    Clear {
-        node: String,
-        prefix: String,
-    },
+    Clear { node: String, prefix: String },
 }
 
 /// Inputs of a replica.

@@ -212,9 +212,7 @@ pub enum Message {
         tag: String,
     },
     /// An operation has ended.
-    Result {
-        report: Box<WireReport>,
-    },
+    Result { report: Box<WireReport> },
     /// A node has completed a requested cancellation or history deletion.
     Acknowledged {
         /// The transition key.
@@ -239,9 +237,7 @@ pub enum Message {
     /// The DC no longer waits for the nodes of a starting cluster.
     Started,
     /// The DC grants a node's shutdown request.
-    LeaveGranted {
-        to: NodeId,
-    },
+    LeaveGranted { to: NodeId },
     /// The DC is about to fence a node because a resource failed there.
     MemberFence(MemberFence),
     /// The DC blocks a resource on a node, although its failure calls for fencing the node.
@@ -253,14 +249,10 @@ pub enum Message {
         reason: String,
     },
     /// A member asks for a new plan.
-    Replan {
-        reason: String,
-    },
+    Replan { reason: String },
     /// The sender has written the complete history of its executor to the CIB since this view
     /// began.
-    HistoryPublished {
-        view: u64,
-    },
+    HistoryPublished { view: u64 },
     /// Evicts a member that has missed the join timeout.
     Expel {
         node: NodeId,
@@ -296,13 +288,9 @@ pub enum Message {
     Detained(BTreeMap<NodeId, String>),
     /// The sender has lost its connection to a remote node. The results of its in-flight operations there
     /// will never be known.
-    RemoteLost {
-        node: String,
-    },
+    RemoteLost { node: String },
     /// A guest node has stopped along with the resource that it runs in.
-    GuestFenced {
-        node: String,
-    },
+    GuestFenced { node: String },
 }
 
 impl Message {
@@ -464,10 +452,7 @@ pub enum Input {
         patience: Duration,
     },
     /// A message, in the total order.
-    Delivered {
-        sender: NodeId,
-        message: Message,
-    },
+    Delivered { sender: NodeId, message: Message },
     /// All members of the view hold the same CIB.
     Synced {
         /// The nodes that have been members before, according to that CIB.
@@ -494,10 +479,7 @@ pub enum Input {
         tag: String,
     },
     /// The executor for a remote node has finished an operation.
-    RemoteReport {
-        node: String,
-        report: Report,
-    },
+    RemoteReport { node: String, report: Report },
     /// The executor for a remote node has cancelled a recurring operation.
     RemoteCancelled {
         node: String,
@@ -508,10 +490,7 @@ pub enum Input {
     },
     /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
     /// connection's start completes.
-    RemoteStartState {
-        node: String,
-        standby: bool,
-    },
+    RemoteStartState { node: String, standby: bool },
     /// The connection to a remote node broke.
     RemoteLost {
         node: String,
@@ -536,14 +515,9 @@ pub enum Input {
         resources: BTreeMap<String, ResourceRecord>,
     },
     /// The output of `meta-data` of an agent.
-    Metadata {
-        agent: Agent,
-        text: String,
-    },
+    Metadata { agent: Agent, text: String },
     /// The fence device of a missing node reports it as off; see [`Effect::CheckPower`].
-    PoweredOff {
-        target: String,
-    },
+    PoweredOff { target: String },
     /// A fencing operation has ended.
     Fenced(Fenced),
     /// The load of this host.

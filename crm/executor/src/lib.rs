@@ -183,25 +183,16 @@ pub enum Input {
         tag: String,
     },
     /// Forget the resource: its recurring operations end without a report.
-    Forget {
-        resource: String,
-    },
+    Forget { resource: String },
     /// An operator has deleted the resource's history. If the next probe finds the resource running with the
     /// configured parameters, they replace the start parameters.
-    Refresh {
-        resource: String,
-    },
+    Refresh { resource: String },
     /// A run has ended.
-    Finished {
-        run: RunId,
-        outcome: Outcome,
-    },
+    Finished { run: RunId, outcome: Outcome },
     /// Announces an inbound migration: the resource may arrive with this operation's parameters.
     Expect(Operation),
     /// A node was lost, possibly temporarily. Queued migrations to it end without calling their agents.
-    TargetLost {
-        node: String,
-    },
+    TargetLost { node: String },
     /// The peers consider this node down. Stop every started resource, execute nothing else, and finish with
     /// [`Effect::AllStopped`].
     StopAll {
@@ -212,10 +203,7 @@ pub enum Input {
     /// one such run per monitor every two seconds.
     CheckNow(Suspect),
     /// Report this operation as failed without calling an agent.
-    Fail {
-        operation: Operation,
-        reason: String,
-    },
+    Fail { operation: Operation, reason: String },
 }
 
 /// Effects for the driver to execute.
@@ -237,9 +225,7 @@ pub enum Effect {
         with: Option<StartedWith>,
     },
     /// Kill the run's process group; [`Input::Finished`] is still expected.
-    Kill {
-        run: RunId,
-    },
+    Kill { run: RunId },
     /// A result for the controller.
     Report(Report),
     /// A recurring operation returned the same result as before.

@@ -52,9 +52,7 @@ pub enum Message {
     /// The operation is over; sent by its owner.
     End(Record),
     /// The requester withdraws the operation, which is cancelled if no agent has run yet.
-    Withdraw {
-        id: OperationId,
-    },
+    Withdraw { id: OperationId },
     /// An operator confirms that the node is down.
     Confirm {
         /// Id of the resulting history entry.
@@ -92,18 +90,13 @@ pub enum Message {
         covers: Result<bool, String>,
     },
     /// The sender claims this device for verification. The first claim wins, and other members wait.
-    Verify {
-        device: String,
-    },
+    Verify { device: String },
     /// The sender releases its device. The results replace its earlier ones for the same devices and nodes.
     Verified(Vec<Check>),
     /// The system UUID of the sender's host.
     SystemUuid(String),
     /// A device has powered a node back on after fencing, so no takeover is needed.
-    PoweredOn {
-        target: String,
-        device: String,
-    },
+    PoweredOn { target: String, device: String },
 }
 
 impl Message {
@@ -142,9 +135,7 @@ pub enum Input {
     Newcomers(Vec<String>),
     /// A member has connected to a remote node (in total order). Operations already in flight do not cover
     /// anything that runs there from now on.
-    Returned {
-        target: String,
-    },
+    Returned { target: String },
     /// A message in the total order, with its sender's name.
     Delivered(String, Message),
     /// Fence this node. The result comes as [`Effect::Ended`] with the same `ticket`.
@@ -170,9 +161,7 @@ pub enum Input {
     },
     /// Withdraw a request. The operation is cancelled if no agent has run and it has no other requester.
     /// Either way, the request is answered when the operation ends.
-    Withdraw {
-        ticket: u64,
-    },
+    Withdraw { ticket: u64 },
     /// An operator confirms that the node is down.
     Confirm {
         target: String,
@@ -236,13 +225,9 @@ pub enum Effect {
         timeout_ms: u64,
     },
     /// The devices of a missing node report it as off.
-    PoweredOff {
-        target: String,
-    },
+    PoweredOff { target: String },
     /// Fencing may have revoked this node's storage access, so the node no longer counts as unfenced.
-    LockedOut {
-        target: String,
-    },
+    LockedOut { target: String },
     /// An operation has ended, regardless of which node requested it.
     Ended {
         /// Tickets of the local requests that this operation answers.
@@ -257,7 +242,5 @@ pub enum Effect {
     /// The fence readiness of these members has changed.
     Readiness(Vec<Readiness>),
     /// Kill the agent of this run, which only reads a state or powers a node on; [`Input::Finished`] is still expected.
-    EndRun {
-        run: RunId,
-    },
+    EndRun { run: RunId },
 }

@@ -58,10 +58,7 @@ pub enum Error {
         "cannot reach the cluster daemon at {path}: {source}; start it with \
          'systemctl start systole' (or 'systole daemon')"
     )]
-    Connect {
-        path: String,
-        source: io::Error,
-    },
+    Connect { path: String, source: io::Error },
     /// Connecting to a node from another host failed.
     #[error("cannot connect to the cluster at {server}: {reason}")]
     Away {

@@ -136,11 +136,7 @@ pub enum Input {
     /// The ring delivers a message.
     Delivered(Delivered),
     /// One of several links to a node has failed or recovered.
-    LinkOutage {
-        node: NodeId,
-        link: u8,
-        failed: bool,
-    },
+    LinkOutage { node: NodeId, link: u8, failed: bool },
     /// All members switch to a new `corosync.conf` at this point in the total order.
     Configured {
         /// The new value of [`Setup::nodes`].
@@ -171,15 +167,9 @@ pub enum Input {
         answer: Answer,
     },
     /// A resource agent has exited.
-    AgentFinished {
-        run: crm_executor::RunId,
-        outcome: Outcome,
-    },
+    AgentFinished { run: crm_executor::RunId, outcome: Outcome },
     /// The output of a resource agent's `meta-data`; sent before the end of its first run.
-    Metadata {
-        agent: Agent,
-        text: String,
-    },
+    Metadata { agent: Agent, text: String },
     /// The agent of an [`Effect::RunRemotely`] has exited or was killed.
     RemoteFinished {
         node: String,
@@ -188,17 +178,10 @@ pub enum Input {
         outcome: Outcome,
     },
     /// The output of `meta-data` of an agent on a remote node; sent before the end of its first run.
-    RemoteMetadata {
-        node: String,
-        agent: Agent,
-        text: String,
-    },
+    RemoteMetadata { node: String, agent: Agent, text: String },
     /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
     /// connection's start completes.
-    RemoteStartState {
-        node: String,
-        standby: bool,
-    },
+    RemoteStartState { node: String, standby: bool },
     /// The connection to a remote node broke unexpectedly. Its resources and agents keep running, but their
     /// results are no longer reported.
     RemoteLost {
@@ -214,10 +197,7 @@ pub enum Input {
         result: Result<String, AgentFailure>,
     },
     /// The result of [`Effect::CallAlertAgent`].
-    AlertAgentEnded {
-        id: AlertCallId,
-        result: Result<(), String>,
-    },
+    AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
     /// The current problems that the cluster cannot repair; see [`Node::wants_troubles`].
     Troubles(BTreeSet<Trouble>),
     /// A plan has been computed.
@@ -246,10 +226,7 @@ pub enum Input {
         error: Option<String>,
     },
     /// The result of [`SecretErrand::Fill`].
-    SecretFilled {
-        place: Place,
-        error: Option<String>,
-    },
+    SecretFilled { place: Place, error: Option<String> },
     /// The result of [`SecretErrand::Look`].
     SecretsFound {
         view: u64,

@@ -19,10 +19,7 @@ use crate::proxied::{acknowledged, attributes, cib, controller, fencer};
 #[derive(Debug)]
 pub enum Step {
     /// Send this request in a new session.
-    Ask {
-        service: &'static str,
-        message: Doc,
-    },
+    Ask { service: &'static str, message: Doc },
     /// Wait for the reply.
     Wait,
     /// The response for the tool.

@@ -17,10 +17,7 @@ pub enum Malformed {
     NotXml(#[from] cib_xml::ParseError),
     /// An attribute is missing or is not a valid number.
     #[error("it sent a message <{element}> without a valid {attribute}")]
-    Attribute {
-        element: String,
-        attribute: &'static str,
-    },
+    Attribute { element: String, attribute: &'static str },
 }
 
 /// A resource and its agent.
@@ -82,21 +79,13 @@ pub enum Command {
     /// Registers the agent of a resource.
     RegisterResource(Resource),
     /// Asks for the agent of a resource.
-    ResourceInfo {
-        resource: String,
-    },
+    ResourceInfo { resource: String },
     /// Cancels the recurring operations of a resource and unregisters it.
-    UnregisterResource {
-        resource: String,
-    },
+    UnregisterResource { resource: String },
     /// Calls an agent. The reply contains the call id; the result follows as a notice.
     Execute(Execution),
     /// Cancels a recurring or queued operation.
-    Cancel {
-        resource: String,
-        action: String,
-        interval_ms: u64,
-    },
+    Cancel { resource: String, action: String, interval_ms: u64 },
     /// Liveness check: triggers a reply, and a notice to all connections.
     Poke,
     /// Checks the node's watchdog against `stonith-watchdog-timeout`; there is no reply.
@@ -109,9 +98,7 @@ pub enum Command {
     /// A message for a tool on the remote node.
     Proxied(Proxied),
     /// An unrecognized command.
-    Unknown {
-        operation: String,
-    },
+    Unknown { operation: String },
 }
 
 /// A message from the cluster.
@@ -200,9 +187,7 @@ pub enum Notice {
     /// A message of a tool on the remote node.
     Proxied(Box<Proxied>),
     /// An unrecognized notice.
-    Unknown {
-        operation: String,
-    },
+    Unknown { operation: String },
 }
 
 /// A message from the remote node.

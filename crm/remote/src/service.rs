@@ -54,10 +54,7 @@ pub enum Input {
     /// A connection has ended.
     Disconnected(Connection),
     /// An agent has ended.
-    Finished {
-        run: RunId,
-        outcome: Outcome,
-    },
+    Finished { run: RunId, outcome: Outcome },
     /// An event on this host suggests that something has failed.
     CheckNow(Suspect),
     /// Shut down the daemon.
@@ -87,9 +84,7 @@ pub enum Effect {
         with: Option<StartedWith>,
     },
     /// Kill the run's agent.
-    Kill {
-        run: RunId,
-    },
+    Kill { run: RunId },
     /// Log a change that is relevant to the operator.
     Log(String),
     /// Log an error.

@@ -60,11 +60,7 @@ pub enum Error {
          supports {}. The data was not changed. Install the newer release that wrote it, or {}",
         path.display(), format.supported(), format.alternative
     )]
-    Newer {
-        path: PathBuf,
-        found: u32,
-        format: Format,
-    },
+    Newer { path: PathBuf, found: u32, format: Format },
     /// The marker does not contain a version, so the format is unknown.
     #[error(
         "{} is damaged: it must be a regular file with one number, the format version of the data \
@@ -72,26 +68,17 @@ pub enum Error {
          Restore the file from a backup, or delete it if no newer release has used the directory",
         path.display(), format.supported()
     )]
-    Damaged {
-        path: PathBuf,
-        format: Format,
-    },
+    Damaged { path: PathBuf, format: Format },
     /// The marker cannot be read.
     #[error("cannot read the format version in {}: {cause}", path.display())]
-    Read {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    Read { path: PathBuf, cause: io::Error },
     /// The marker cannot be written.
     #[error(
         "cannot write the format version to {}: {cause}; check that the directory is writable and \
          that the disk has free space",
         path.display()
     )]
-    Write {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    Write { path: PathBuf, cause: io::Error },
 }
 
 impl Format {

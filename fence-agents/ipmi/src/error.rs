@@ -29,14 +29,10 @@ pub enum Error {
         waited: Duration,
     },
     #[error("wrong password for user \"{user}\" (or wrong BMC key)")]
-    WrongPassword {
-        user: String,
-    },
+    WrongPassword { user: String },
     /// The BMC has no such user.
     #[error("the BMC does not know the user \"{user}\", or the user may not log in over the LAN")]
-    UnknownUser {
-        user: String,
-    },
+    UnknownUser { user: String },
     /// The user lacks the required privilege.
     #[error("insufficient privilege: user \"{user}\" may not {what}")]
     InsufficientPrivilege {
@@ -69,9 +65,7 @@ pub enum Error {
     },
     /// A signed response is invalid.
     #[error("the BMC's response to {command} is malformed")]
-    Malformed {
-        command: &'static str,
-    },
+    Malformed { command: &'static str },
     /// The BMC ended the session.
     #[error("the session with the BMC is closed")]
     Closed,

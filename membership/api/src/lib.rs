@@ -164,17 +164,9 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
     /// The membership of the client's process group changed.
-    Group {
-        group: Vec<u8>,
-        members: Vec<Address>,
-        left: Vec<Address>,
-        joined: Vec<Address>,
-    },
+    Group { group: Vec<u8>, members: Vec<Address>, left: Vec<Address>, joined: Vec<Address> },
     /// The process groups have synchronized on a new ring.
-    Ring {
-        ring: Ring,
-        members: Vec<u32>,
-    },
+    Ring { ring: Ring, members: Vec<u32> },
     /// The ring membership changed.
     Nodes {
         ring: Ring,
@@ -196,9 +188,7 @@ pub enum Event {
     /// Changed keys with their old and new values.
     Keys(Vec<(String, Option<Value>, Option<Value>)>),
     /// Asks the client to approve a shutdown with these `corosync_cfg_shutdown_flags_t`.
-    Shutdown {
-        flags: u32,
-    },
+    Shutdown { flags: u32 },
 }
 
 /// Membership and vote state.

@@ -168,10 +168,7 @@ impl std::fmt::Debug for Secret {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// Asks every member to check whether it can adopt this configuration.
-    Propose {
-        view: u64,
-        proposal: Box<Proposal>,
-    },
+    Propose { view: u64, proposal: Box<Proposal> },
     /// A member's reply to a proposal.
     Checked {
         /// The view of the proposal.

@@ -14,23 +14,13 @@ pub type Settings = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A node was added.
-    Added {
-        node: NodeId,
-        name: String,
-    },
+    Added { node: NodeId, name: String },
     /// A node was removed.
-    Removed {
-        node: NodeId,
-        name: String,
-    },
+    Removed { node: NodeId, name: String },
     /// The key file changed.
     Key,
     /// A cluster-wide setting changed.
-    Set {
-        name: String,
-        from: Option<String>,
-        to: Option<String>,
-    },
+    Set { name: String, from: Option<String>, to: Option<String> },
 }
 
 impl fmt::Display for Change {

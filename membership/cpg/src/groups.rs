@@ -49,11 +49,7 @@ pub enum Effect {
         joined: Vec<(Process, Reason)>,
     },
     /// Notify these clients of a new ring.
-    Ring {
-        to: Vec<ClientId>,
-        ring: RingId,
-        members: Vec<NodeId>,
-    },
+    Ring { to: Vec<ClientId>, ring: RingId, members: Vec<NodeId> },
     /// Whether the ring should wait for a silent member as long as Corosync does. True while a group spans
     /// several nodes: unlike the resource manager, clients have no grace period, and the distributed lock
     /// manager fences a lost node.
@@ -61,10 +57,7 @@ pub enum Effect {
     /// Disconnect this client, which has blocked the others for too long by not reading.
     TooSlow(ClientId),
     /// Terminate this daemon at the request of a client on another node.
-    End {
-        by: NodeId,
-        reason: String,
-    },
+    End { by: NodeId, reason: String },
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

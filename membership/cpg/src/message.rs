@@ -38,15 +38,9 @@ impl TryFrom<ByteBuf> for Name {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// A client message. The opaque payload follows this header.
-    Data {
-        group: Name,
-        pid: u32,
-    },
+    Data { group: Name, pid: u32 },
     /// A process joins a group.
-    Join {
-        group: Name,
-        pid: u32,
-    },
+    Join { group: Name, pid: u32 },
     /// A process leaves its group.
     Leave {
         group: Name,
@@ -66,10 +60,7 @@ pub enum Message {
     /// Flow control: whether a client on the sending node is lagging, so all senders must pause.
     Slow(bool),
     /// A client asks the daemon on `node` to terminate.
-    End {
-        node: NodeId,
-        reason: String,
-    },
+    End { node: NodeId, reason: String },
 }
 
 impl Message {

@@ -62,10 +62,7 @@ pub struct Checks {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// A new ring was installed. Votes for the previous ring no longer count.
-    Ring {
-        ring: RingId,
-        members: Vec<NodeId>,
-    },
+    Ring { ring: RingId, members: Vec<NodeId> },
     /// Whether the partition has quorum.
     Quorate(bool),
     /// The configured node list changed.
@@ -74,10 +71,7 @@ pub enum Input {
     /// [`Input::Ring`] follows.
     Replaced(Box<Settings>),
     /// All members have received and applied an [`Effect::Vote`].
-    Told {
-        ring: RingId,
-        vote: bool,
-    },
+    Told { ring: RingId, vote: bool },
     /// The connection requested by [`Effect::Connect`] is established.
     Connected,
     /// The TLS handshake has completed.

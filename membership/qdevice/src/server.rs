@@ -72,22 +72,11 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A node was accepted.
-    Joined {
-        cluster: String,
-        node: NodeId,
-        address: String,
-    },
+    Joined { cluster: String, node: NodeId, address: String },
     /// A node's connection has ended.
-    Left {
-        cluster: String,
-        node: NodeId,
-        reason: String,
-    },
+    Left { cluster: String, node: NodeId, reason: String },
     /// A connection was refused.
-    Refused {
-        address: String,
-        reason: String,
-    },
+    Refused { address: String, reason: String },
     /// The vote was given to a partition.
     Vote {
         cluster: String,

@@ -71,9 +71,7 @@ pub struct Changes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// The first message of a node.
-    Preinit {
-        cluster: String,
-    },
+    Preinit { cluster: String },
     /// The witness's reply.
     PreinitReply {
         tls: Tls,

@@ -64,14 +64,9 @@ pub enum Control {
     /// `last_man_standing`: expect only the votes present.
     Shrink,
     /// Whether the sender has the quorum device's votes in this ring.
-    Device {
-        ring: u64,
-        vote: bool,
-    },
+    Device { ring: u64, vote: bool },
     /// The wait for the quorum device timed out in this ring.
-    DeviceLate {
-        ring: u64,
-    },
+    DeviceLate { ring: u64 },
     /// The sender is about to leave cleanly.
     Leave,
 }
@@ -149,10 +144,7 @@ pub enum Unsafe {
     /// This node has just joined and has not caught up with the others yet.
     TooEarly,
     /// The partition would lose quorum.
-    TooFewVotes {
-        votes: u32,
-        needed: u32,
-    },
+    TooFewVotes { votes: u32, needed: u32 },
     /// Two disjoint partitions could both be quorate, one under the old rules and one under the new.
     TooLarge,
 }

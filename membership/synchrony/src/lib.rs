@@ -87,10 +87,7 @@ pub enum Input {
         bytes: Vec<u8>,
     },
     /// Send this to all members.
-    Submit {
-        bytes: Vec<u8>,
-        guarantee: Guarantee,
-    },
+    Submit { bytes: Vec<u8>, guarantee: Guarantee },
     /// Corosync has reloaded its configuration.
     Reloaded,
     /// This node has caught up with the members of the view with this id.

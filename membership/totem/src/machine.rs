@@ -144,17 +144,9 @@ pub enum Reason {
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send a datagram; the same bytes may go to several nodes.
-    Transmit {
-        to: NodeId,
-        link: u8,
-        bytes: Bytes,
-    },
+    Transmit { to: NodeId, link: u8, bytes: Bytes },
     /// Send a path MTU probe. It must not be fragmented, locally or in transit.
-    Probe {
-        to: NodeId,
-        link: u8,
-        bytes: Bytes,
-    },
+    Probe { to: NodeId, link: u8, bytes: Bytes },
     /// Deliver a message, in total order.
     Deliver(Delivered),
     /// Install a new membership, in total order with the messages.
@@ -174,22 +166,11 @@ pub enum Effect {
     /// The machine starts to form a ring: nothing is delivered until the next view.
     Gathering(Reason),
     /// A peer's liveness changed.
-    Peer {
-        node: NodeId,
-        liveness: Liveness,
-    },
+    Peer { node: NodeId, liveness: Liveness },
     /// A link to a peer went up or down.
-    Link {
-        node: NodeId,
-        link: u8,
-        up: bool,
-    },
+    Link { node: NodeId, link: u8, up: bool },
     /// One of several links to a peer has a sustained failure, or has recovered.
-    Outage {
-        node: NodeId,
-        link: u8,
-        failed: bool,
-    },
+    Outage { node: NodeId, link: u8, failed: bool },
     /// The local node was paused for this long, so its view may be stale. The driver should discard datagrams
     /// that arrived meanwhile, which may be stale too.
     Paused(Duration),
@@ -203,11 +184,7 @@ pub enum Effect {
     },
     /// A peer restarted without increasing its incarnation: it lost its state directory and its clock was set
     /// back, or it is running twice.
-    IncarnationFell {
-        node: NodeId,
-        from: Incarnation,
-        to: Incarnation,
-    },
+    IncarnationFell { node: NodeId, from: Incarnation, to: Incarnation },
     /// A peer supports none of this ring's protocol versions, so the two cannot share a ring.
     Incompatible {
         node: NodeId,
@@ -226,10 +203,7 @@ pub enum Effect {
     /// Resources it started may still be running.
     Ended(NodeId),
     /// A datagram was rejected.
-    Rejected {
-        link: u8,
-        reject: Reject,
-    },
+    Rejected { link: u8, reject: Reject },
 }
 
 /// State of one peer, for tools.

@@ -17,9 +17,7 @@ pub enum AddressError {
         "this host is not in corosync.conf: no node there is named \"{hostname}\" or has one of \
          this host's addresses; add the node, or set its `name` to \"{hostname}\""
     )]
-    NotFound {
-        hostname: String,
-    },
+    NotFound { hostname: String },
     /// This host has addresses of more than one node.
     #[error("this host has addresses of several nodes in corosync.conf ({0}); set their `name`")]
     Ambiguous(String),

@@ -63,10 +63,7 @@ pub enum KeyError {
     Missing(PathBuf),
     /// The file is accessible to other users.
     #[error("the key file {path} has mode {mode:04o}; run `chmod 0400 {path}`")]
-    Mode {
-        path: PathBuf,
-        mode: u32,
-    },
+    Mode { path: PathBuf, mode: u32 },
     /// The file belongs to another user.
     #[error("the key file {path} belongs to user {owner}; run `chown root {path}`")]
     Owner {
@@ -78,10 +75,7 @@ pub enum KeyError {
     #[error(
         "the key file {path} has {len} bytes instead of {LEN_MIN} to {LEN_MAX}; create a new one"
     )]
-    Length {
-        path: PathBuf,
-        len: u64,
-    },
+    Length { path: PathBuf, len: u64 },
     /// All bytes are identical, so it was not generated at random.
     #[error("the key file {0} is not random; create a new one")]
     NotRandom(PathBuf),
@@ -90,10 +84,7 @@ pub enum KeyError {
     Exists(PathBuf),
     /// The file cannot be read or written.
     #[error("the key file {path}: {source}")]
-    Io {
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 /// The key file of this configuration.

@@ -160,11 +160,7 @@ pub enum Event {
     /// in doubt.
     Gathering(Reason),
     /// One of several links to a node has a sustained failure, or has recovered.
-    Outage {
-        node: NodeId,
-        link: u8,
-        failed: bool,
-    },
+    Outage { node: NodeId, link: u8, failed: bool },
     /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
     /// started may still be running.
     Ended(NodeId),

@@ -14,7 +14,10 @@ pub(super) enum About {
     Node(String),
     Resource(String),
     /// A failed operation.
-    Failure { resource: String, node: String },
+    Failure {
+        resource: String,
+        node: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

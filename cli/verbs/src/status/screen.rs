@@ -45,9 +45,18 @@ pub(super) enum Over {
     /// The filter is being typed.
     Filter,
     /// Text; `order` is set if it is the preview of an action that awaits confirmation.
-    Text { title: String, text: String, scroll: usize, order: Option<(Order, Prospect)> },
+    Text {
+        title: String,
+        text: String,
+        scroll: usize,
+        order: Option<(Order, Prospect)>,
+    },
     /// A menu of actions.
-    Choice { title: String, orders: Vec<Order>, selected: usize },
+    Choice {
+        title: String,
+        orders: Vec<Order>,
+        selected: usize,
+    },
 }
 
 /// Complete UI state.

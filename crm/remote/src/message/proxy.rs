@@ -34,14 +34,9 @@ pub enum Proxied {
         message: Doc,
     },
     /// An event for the tool.
-    Event {
-        session: String,
-        message: Doc,
-    },
+    Event { session: String, message: Doc },
     /// The session has ended.
-    Destroy {
-        session: String,
-    },
+    Destroy { session: String },
     /// The remote node wants to shut down and asks the cluster to stop its resources.
     ShutdownRequest,
     /// The cluster will stop the resources and then disconnect.

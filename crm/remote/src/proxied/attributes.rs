@@ -30,9 +30,7 @@ pub enum Request {
         interval: String,
     },
     /// Remove all attributes of a node.
-    Forget {
-        node: String,
-    },
+    Forget { node: String },
     /// The values of an attribute.
     Query {
         name: String,

@@ -167,10 +167,7 @@ pub enum Answer {
         token: String,
     },
     /// To [`Request::History`] and [`Request::Forget`].
-    History {
-        call: i32,
-        entries: Vec<Entry>,
-    },
+    History { call: i32, entries: Vec<Entry> },
 }
 
 impl Answer {

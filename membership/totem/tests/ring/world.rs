@@ -1,6 +1,6 @@
 //! A whole cluster in one process: state machines, a faulty network, pauses, crashes, and checkers for the
 //! ring's guarantees. The seed determines the run.
-#![allow(missing_docs, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 mod host;
 
