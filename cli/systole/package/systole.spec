@@ -38,7 +38,8 @@ cd %{buildroot}
 mkdir usr/libexec
 mv usr/lib/pacemaker usr/libexec/pacemaker
 mv usr/share/zsh/vendor-completions usr/share/zsh/site-functions
-rm -rf etc/needrestart usr/share/doc usr/share/lintian
+rm -rf etc/needrestart usr/share/lintian
+rm usr/share/doc/systole/changelog* usr/share/doc/systole/copyright
 # The packages corosync-qdevice and corosync-qnetd have the same tools, which work with Systole, and
 # may be installed for their certificates.
 rm usr/sbin/corosync-qdevice-tool usr/bin/corosync-qnetd-tool

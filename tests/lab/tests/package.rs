@@ -85,6 +85,7 @@ fn web_server(cluster: &Cluster) {
     let run = |script: &str| cluster.sh("node1", script).unwrap();
     run(&format!("dpkg -i {}/systole-web_1.0-1_*.deb", packages().display()));
     run("test -e /usr/share/man/man8/systole-web.8.gz");
+    run("dpkg --listfiles systole | grep -x /usr/share/doc/systole/manual/quick-start.md");
     run("systemctl start systole-web || { systemctl status systole-web >&2; exit 1; }");
     let ask = "curl --silent --show-error --fail --insecure";
     let health = run(&format!("{ask} https://10.77.0.1:7630/health"));

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{RELEASE, built, cargo, libraries, output, quiet, root, run};
+use crate::{RELEASE, built, cargo, in_repository, libraries, output, quiet, root, run};
 
 /// The package maintainer, unless `DEBFULLNAME` and `DEBEMAIL` override it.
 const MAINTAINER: (&str, &str) = ("Systole developers", "systole@example.org");
@@ -384,6 +384,15 @@ fn documentation(tree: &Path, package: &Package, version: &str) -> anyhow::Resul
         maintainer(),
         date.trim()
     );
+    if package.name != "systole-web" {
+        let sources = output(in_repository("git").args(["ls-files", "manual/src"]))?;
+        for source in sources.lines() {
+            let page = source.trim_start_matches("manual/src/");
+            // That page only has mdBook's directive to include the file.
+            let source = if page == "GLOSSARY.md" { page } else { source };
+            write(&folder.join("manual").join(page), fs::read(root().join(source))?)?;
+        }
+    }
     write(&folder.join("changelog.Debian"), changes)?;
     write(&folder.join("changelog"), fs::read(root().join("CHANGELOG.md"))?)?;
     let licence = "Copyright (C) 2026 the developers of Systole\n\nSystole is free software: you can redistribute it and modify it under the terms \
