@@ -1,6 +1,6 @@
 //! The daemon: executes the effects of one node's machines.
 //!
-//! It only translates and routes. All decisions are made in `crm-node` and below.
+//! It translates and routes, and authorizes some requests. All other decisions are made in `crm-node` and below.
 
 mod addresses;
 mod agents;
