@@ -101,8 +101,8 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
     let id = new.root().attr("id").unwrap_or_default();
     match place {
         Place::Alone => Ok(edit::create("resources", new)),
-        Place::Clone => Ok(edit::create("resources", &wrapped(new.root(), &[], false)?)),
-        Place::Promotable => Ok(edit::create("resources", &wrapped(new.root(), &[], true)?)),
+        Place::Clone => Ok(edit::create("resources", &in_new_clone(new, false)?)),
+        Place::Promotable => Ok(edit::create("resources", &in_new_clone(new, true)?)),
         Place::Group(_) | Place::Bundle(_) if find(cib, id).is_ok() => {
             bail!("resource '{id}' already exists");
         }
@@ -135,6 +135,30 @@ fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
     element.set_attr(root, "id", id);
     element.append_copy(root, inner.root());
     element
+}
+
+/// Wraps a new primitive in a clone, which takes the options that have no effect on a primitive.
+fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
+    let is_for_clone = |name: &str| {
+        cib_model::CLONE_META
+            .iter()
+            .any(|option| option.name == name || option.former == Some(name))
+    };
+    let (mut inner, mut pairs) = (new.clone(), Vec::new());
+    for block in new.root().children_named("meta_attributes") {
+        let (moved, kept): (Vec<_>, Vec<_>) =
+            block.children().partition(|pair| pair.attr("name").is_some_and(is_for_clone));
+        for pair in &moved {
+            let [name, value] = ["name", "value"].map(|key| pair.attr(key).unwrap_or_default());
+            // `--promotable` sets that option itself.
+            pairs.extend((!promotable || name != "promotable").then(|| format!("{name}={value}")));
+            inner.detach(pair.id());
+        }
+        if kept.is_empty() && !moved.is_empty() {
+            inner.detach(block.id());
+        }
+    }
+    wrapped(inner.root(), &pairs, promotable)
 }
 
 /// Wraps `inner` in a clone.

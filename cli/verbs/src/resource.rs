@@ -29,7 +29,7 @@ pub(crate) struct Create {
     /// The agent: CLASS:PROVIDER:NAME, CLASS:NAME, or an OCF agent's name alone
     agent: String,
     /// Parameters NAME=VALUE …, then any number of `op ACTION NAME=VALUE …` and
-    /// `meta NAME=VALUE …`
+    /// `meta NAME=VALUE …`. Clone options such as `clone-max` or `notify` go to the new clone
     words: Vec<String>,
     /// Run it on every node (or on `clone-max` of them)
     #[arg(long)]
@@ -524,7 +524,20 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
 }
 
 fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
-    let new = resource::primitive(&create.id, &create.agent, &create.words, create.disabled)?;
+    // A monitor without a role does not run on the promoted instance.
+    const MONITORS: &str = "op monitor interval=10s op monitor interval=9s role=Promoted";
+    let mut words = create.words.clone();
+    let has = |wanted: &[&str]| create.words.iter().any(|word| wanted.contains(&word.as_str()));
+    if create.promotable && !has(&["op"]) {
+        words.extend(MONITORS.split(' ').map(str::to_owned));
+    } else if create.promotable && !has(&["role=Promoted", "role=Master"]) {
+        session.warn(&format!(
+            "the promoted instance of {} will not be monitored: add an operation such as 'op monitor \
+             interval=9s role=Promoted'",
+            create.id
+        ));
+    }
+    let new = resource::primitive(&create.id, &create.agent, &words, create.disabled)?;
     let place = match (&create.group, &create.bundle) {
         (Some(group), _) => Place::Group(group),
         (None, Some(bundle)) => Place::Bundle(bundle),
