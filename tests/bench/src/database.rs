@@ -162,7 +162,7 @@ impl Subject<'_> {
 
     fn measure_all(&self, args: &Args, report: &mut Report) -> anyhow::Result<()> {
         let pgbench = format!(
-            "PGCONNECT_TIMEOUT=2 PGTARGETSESSIONATTRS=read-write {PROGRAMS}/pgbench -U postgres -h {}",
+            "PGCONNECT_TIMEOUT=2 PGTARGETSESSIONATTRS=read-write PGDATABASE=postgres {PROGRAMS}/pgbench -U postgres -h {}",
             self.hosts
         );
         for load in ["idle", "under load"] {
