@@ -4,7 +4,9 @@ use tests_database::{Mutant, run};
 
 #[test]
 fn fixed_seeds_pass() {
-    for seed in 0..200 {
+    // The most advanced standby had recycled the log that the promoted ones tried to fetch.
+    const ONCE_FAILED: u64 = 1_798_351_237_210;
+    for seed in (0..200).chain([ONCE_FAILED]) {
         assert_eq!(run(seed, None, false).err(), None, "seed {seed}");
     }
 }

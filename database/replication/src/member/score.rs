@@ -44,7 +44,8 @@ impl Member {
         }
         let (best, node) = election::outlook(record, reports).ok()?;
         let winner: &Report = reports.get(node)?;
-        if !winner.continues(position) {
+        // A promotion fetches the missing log from the winner, which must still have it.
+        if !winner.continues(position) || (position < best && position.offset < winner.oldest) {
             return None;
         }
         let is_behind = winner.final_for.is_some() && own.final_for.is_some() && position < best;
