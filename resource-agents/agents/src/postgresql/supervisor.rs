@@ -44,6 +44,7 @@ const NOTICE_TIME: Duration = Duration::from_secs(600);
 const ROOM_MIN: u64 = 64 << 20;
 /// Warn if free space is below both a tenth of the disk and this size.
 const ROOM_LOW: u64 = 5 << 30;
+const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is made a standby again";
 
 enum Event {
     Wake,
@@ -362,6 +363,10 @@ impl Supervisor {
                 Data::Foreign
             }),
         };
+        // The server may be stopped because of this before it is ever seen as a primary.
+        if matches!(&data, Data::Present(files) if files.is_tainted) {
+            self.notice(PROMOTED_BY_HAND);
+        }
         let server = match &self.postmaster {
             None => Server::Down,
             Some(postmaster) if postmaster.is_stopping() => Server::Stopping(postmaster.role),
@@ -395,7 +400,7 @@ impl Supervisor {
         let role = server.as_ref()?.role()?;
         self.postmaster.iter_mut().for_each(|postmaster| postmaster.role = role);
         if role == Role::Primary && !self.replication.is_primary {
-            self.notice("it was promoted by hand, and is made a standby again");
+            self.notice(PROMOTED_BY_HAND);
         }
         let consistent =
             self.directory.update(|marker| (marker.is_copied, marker.is_rewound) = (false, false));
@@ -410,7 +415,10 @@ impl Supervisor {
     }
 
     fn notice(&mut self, text: &str) {
-        self.journal.note(text);
+        if self.notice.as_ref().is_none_or(|(last, at)| last != text || at.elapsed() >= CHECK_EVERY)
+        {
+            self.journal.note(text);
+        }
         self.notice = Some((text.to_owned(), Instant::now()));
     }
 
