@@ -190,10 +190,17 @@ impl Subject<'_> {
     }
 
     fn measure(&self, fault: Fault) -> anyhow::Result<Duration> {
-        self.wait("redundancy", || (self.primary)().is_some())?;
-        // Let the load resume and the checkpoint after the last promotion finish.
-        std::thread::sleep(Duration::from_secs(3));
-        let primary = (self.primary)().context("the primary has changed by itself")?;
+        // The pause lets the load resume and the last promotion's checkpoint finish. Patroni may restart a standby
+        // that has just begun to stream.
+        let mut primary = None;
+        self.wait("redundancy", || {
+            primary = (self.primary)().filter(|before| {
+                std::thread::sleep(Duration::from_secs(3));
+                (self.primary)().as_ref() == Some(before)
+            });
+            primary.is_some()
+        })?;
+        let primary = primary.context("no primary")?;
         let (standby, since) = (self.cluster.another(&[&primary]), Instant::now());
         match fault {
             Fault::PowerCut => self.cluster.power_off(&primary)?,
