@@ -178,6 +178,10 @@ impl Work {
         marker.is_unusable = true;
         marker.write(place)?;
         output(&mut rewind())?;
+        if let Some(Position { timeline, .. }) = self.source.position {
+            let control = Control::read(&self.installation, self.data())?;
+            Wal::list(self.data(), control.segment_bytes())?.remove_segments_after(timeline)?;
+        }
         write_file(&self.data().join(STANDBY_SIGNAL), "")?;
         (marker.is_unusable, marker.is_tainted, marker.is_primary) = (false, false, false);
         marker.is_rewound = true;

@@ -50,6 +50,11 @@ impl Wal {
         (1 << 32) / self.segment_bytes
     }
 
+    fn segment_file(&self, (number, timeline): (u64, u32)) -> PathBuf {
+        let (high, low) = (number / self.per_group(), number % self.per_group());
+        self.directory.join(format!("{timeline:08X}{high:08X}{low:08X}"))
+    }
+
     fn history_file(&self, timeline: u32) -> PathBuf {
         self.directory.join(format!("{timeline:08X}.history"))
     }
@@ -92,12 +97,8 @@ impl Wal {
     /// The WAL segments between two offsets, and all history files.
     pub(super) fn files(&self, from: u64, to: u64) -> Vec<PathBuf> {
         let numbers = from / self.segment_bytes..=to / self.segment_bytes;
-        let file = |(number, timeline): &(u64, u32)| {
-            let (high, low) = (number / self.per_group(), number % self.per_group());
-            self.directory.join(format!("{timeline:08X}{high:08X}{low:08X}"))
-        };
-        let segments =
-            self.segments.iter().filter(|(number, _)| numbers.contains(number)).map(file);
+        let segments = self.segments.iter().filter(|(number, _)| numbers.contains(number));
+        let segments = segments.map(|segment| self.segment_file(*segment));
         segments.chain(self.histories.iter().map(|timeline| self.history_file(*timeline))).collect()
     }
 
@@ -106,6 +107,13 @@ impl Wal {
         let mut missing =
             (current + 1..timeline).filter(|skipped| !self.histories.contains(skipped));
         missing.try_for_each(|skipped| write_file(&self.history_file(skipped), SKIPPED))
+    }
+
+    /// Removes the segments of timelines after `timeline`. `pg_rewind` keeps those that it has read, and
+    /// [`Wal::locate`] would take them for the end of the log.
+    pub(super) fn remove_segments_after(&self, timeline: u32) -> std::io::Result<()> {
+        let mut abandoned = self.segments.iter().filter(|(_, own)| *own > timeline);
+        abandoned.try_for_each(|segment| fs::remove_file(self.segment_file(*segment)))
     }
 
     /// Undoes [`Wal::skip_to`] if no promotion has followed. A server would take the last file as its target, and fail.
@@ -142,6 +150,14 @@ mod tests {
         assert_eq!(locate(&[old], 0x1_0300_0200), "1:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0200), "2:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0100), "1:1/3000100");
+    }
+
+    #[test]
+    fn abandoned_segments_are_removed() {
+        let data = data(&["000000010000000100000003", "000000020000000100000003"]);
+        let list = || Wal::list(data.path(), SEGMENT).unwrap();
+        list().remove_segments_after(1).unwrap();
+        assert_eq!(list().locate(0x1_0300_0200, 1).0.to_string(), "1:1/3000200");
     }
 
     #[test]

@@ -187,6 +187,8 @@ fn foreign_data_is_never_deleted_and_changes_by_hand_are_undone() {
     let _ = db.sql("node3", "select pg_promote(false)");
     db.until("it is reported", || problem(&db, "node3").contains("promoted by hand"));
     assert_eq!(db.wait_redundant(), "node1");
+    let log = db.agent_log("node3");
+    assert!(log.matches("Repair(Rewind, \"node1\") begins").count() <= 1, "{log}");
 
     db.must_sql("node1", "alter system set synchronous_standby_names = ''");
     db.must_sql("node1", "select pg_reload_conf()");
