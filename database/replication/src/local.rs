@@ -50,7 +50,7 @@ pub enum Data {
 pub struct Files {
     /// See [`Record::system`].
     pub system: String,
-    /// The database has run as a primary without being promoted by the member.
+    /// The database has log from a promotion that no member performed.
     pub is_tainted: bool,
     /// The repair after which the database has not reached consistency yet. Recovery may need the primary's
     /// log.

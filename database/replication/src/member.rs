@@ -11,7 +11,7 @@ mod standby;
 use std::time::Duration;
 
 use crate::voters::Voters;
-use crate::{Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
+use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
 use crate::{Role, Server, State};
 
 /// How long a condition must persist before it is reported as a problem.
@@ -235,6 +235,8 @@ impl Member {
 
     /// Computes the next action.
     pub fn step(&mut self, now: Duration, local: &Local, shared: Option<&Shared>) -> Decision {
+        let tainted = self.tainted_by_upstream(local, shared);
+        let local = tainted.as_ref().unwrap_or(local);
         // The cluster's copy of this member's own report may be stale.
         let shared = shared.cloned().map(|mut shared| {
             let own = self.report(local, shared.record.as_ref());
@@ -267,6 +269,28 @@ impl Member {
         let is_steady = is_steady || problem.is_some();
         let report = Report { problem, ..self.report(local, record) };
         Decision { action, report, score: self.score, health: self.health(local), is_steady }
+    }
+
+    /// `local` with its data marked as tainted, if the server has followed its upstream onto a timeline that
+    /// the member never stored. The upstream may have been promoted by hand, onto a number that the cluster
+    /// also uses.
+    fn tainted_by_upstream(&self, local: &Local, shared: Option<&Shared>) -> Option<Local> {
+        let (files, stored) = (local.files()?, self.stored(local)?);
+        // A standby follows a primary that is promoted again without the member's help.
+        let is_recorded = shared.and_then(|shared| shared.record.as_ref()).is_some_and(|record| {
+            record.primary == stored.primary && files.newest_timeline <= record.timeline
+        });
+        let is_tainted = files.newest_timeline > stored.timeline
+            && files.unfinished.is_none()
+            && local.server.role() != Some(Role::Primary)
+            && !is_recorded;
+        let data = is_tainted.then(|| Data::Present(Files { is_tainted, ..files.clone() }))?;
+        Some(Local { data, ..local.clone() })
+    }
+
+    /// Whether the timeline of `record` is newer than the stored one. It is stored before it is streamed.
+    fn lacks_timeline(&self, local: &Local, record: &Record) -> bool {
+        self.stored(local).is_none_or(|stored| stored.timeline < record.timeline)
     }
 
     /// Records that an action is starting, or suppresses it.

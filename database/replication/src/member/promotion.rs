@@ -65,7 +65,7 @@ impl Member {
             let (serial, candidate) = (record.serial + 1, Some(self.name.clone()));
             return Next::Do(Action::Write(Record { serial, candidate, ..record.clone() }));
         }
-        if record.candidate.is_some() {
+        if record.candidate.is_some() && !self.lacks_timeline(local, record) {
             return self.elect(view, record, reports, log.position);
         }
         if local.stored.as_ref() != Some(record) {

@@ -90,7 +90,9 @@ impl Member {
         // The primary only stores a record that is durable.
         let is_confirmed = primary.is_some_and(|report| report.stored == record.serial);
         let files = local.files().filter(|files| files.system == record.system);
-        if is_confirmed && files.is_some() && local.stored.as_ref() != Some(record) {
+        // Storing the record would hide a timeline that the data got from a promotion by hand.
+        let is_trusted = files.is_some_and(|files| !files.is_tainted);
+        if is_confirmed && is_trusted && local.stored.as_ref() != Some(record) {
             return Next::Do(Action::Store(record.clone()));
         }
         if let Some(source) = source
@@ -100,6 +102,9 @@ impl Member {
         }
         let Some(files) = files else { return self.without_data(view, record) };
         match &local.server {
+            _ if source.is_some() && self.lacks_timeline(local, record) => Next::Wait(
+                "it is not streaming: the primary has not stored the replication record".to_owned(),
+            ),
             Server::Down if now < self.starts.next => {
                 Next::Wait(format!("the server does not start: {}", self.starts.reason))
             }
@@ -285,7 +290,7 @@ impl Member {
         let id = &self.policy.id;
         match election::outlook(record, reports) {
             _ if files.is_tainted => Next::Stuck(
-                "it was promoted or started by hand, and waits for a primary".to_owned(),
+                "it or its upstream was promoted or started by hand, and it waits for a primary".to_owned(),
             ),
             Ok(_) => Next::Wait("it is not streaming: there is no primary".to_owned()),
             Err(obstacle) => Next::Wait(format!(
