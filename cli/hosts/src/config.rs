@@ -120,7 +120,7 @@ impl Config {
                 return Err(Error::Config(format!("two hosts are named {}", host.name)));
             }
             if host.command_is_init && host.command.is_empty() {
-                return Err(Error::Config(format!("{} has no command for process 1", host.name)));
+                return Err(Error::Config(format!("{} has no init command", host.name)));
             }
             let mut paths = host.persistent.iter().chain(host.files.iter().map(|(path, _)| path));
             if let Some(path) = paths.find(|path| !path.is_absolute()) {

@@ -63,7 +63,7 @@ pub(crate) fn start(
     detached: bool,
 ) -> Result<Child, Error> {
     let Some((program, arguments)) = command.split_first() else {
-        return Err(Error::Config("no command is given".into()));
+        return Err(Error::Config("no command specified".into()));
     };
     on_thread(|| {
         let kinds = [
@@ -80,7 +80,7 @@ pub(crate) fn start(
         };
         let namespaces = kinds.into_iter().map(open).collect::<Result<Vec<_>, Error>>()?;
         // Entering a mount namespace requires an unshared root directory.
-        unshare(CloneFlags::CLONE_FS).context(|| "leave the shared root folder".into())?;
+        unshare(CloneFlags::CLONE_FS).context(|| "leave the shared root directory".into())?;
         for (file, flag) in &namespaces {
             setns(file.as_fd(), *flag).context(|| "enter the host's namespaces".into())?;
         }

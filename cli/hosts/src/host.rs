@@ -92,13 +92,13 @@ impl Host {
                 | CloneFlags::CLONE_NEWIPC
                 | CloneFlags::CLONE_NEWPID,
         )
-        .context(|| "make the host's namespaces".into())?;
+        .context(|| "create the host's namespaces".into())?;
         sethostname(&self.config.name).context(|| "set the host's name".into())?;
         let network = NetworkNamespace::current()?;
         switch.connect(self.plan, self.number, &network)?;
         self.set_up_network()?;
         mounts::set_up(&self.config, &self.folder)?;
-        let pipe = || pipe2(nix::fcntl::OFlag::O_CLOEXEC).context(|| "make a pipe".into());
+        let pipe = || pipe2(nix::fcntl::OFlag::O_CLOEXEC).context(|| "create a pipe".into());
         let (life_read, life) = pipe()?;
         let (ready_read, ready) = pipe()?;
         let plan = InitPlan {
@@ -114,10 +114,10 @@ impl Host {
         let said = File::from(ready_read).read(&mut word);
         if said.context(|| "wait for process 1".into())? == 0 {
             let _ = waitpid(Pid::from_raw(init), None);
-            return Err(Error::Config(format!("process 1 of {} ended at once", self.config.name)));
+            return Err(Error::Config(format!("process 1 of {} exited immediately", self.config.name)));
         }
         if word[0] == READY_WITHOUT_PROC {
-            eprintln!("{}: sees the machine's /proc, mounting one was refused", self.config.name);
+            eprintln!("{}: mounting /proc was refused; using the machine's /proc instead", self.config.name);
         }
         Ok(Running { init, _life: life })
     }
@@ -144,7 +144,7 @@ impl Host {
         let Some(program) = self.config.command.first() else { return Ok(None) };
         let path = find_program(program, &self.config.env)?;
         let c = |bytes: &[u8]| {
-            CString::new(bytes).map_err(|_| Error::Config("a command has a zero byte".into()))
+            CString::new(bytes).map_err(|_| Error::Config("a command contains a NUL byte".into()))
         };
         let arguments = self.config.command.iter().map(|word| c(word.as_bytes()));
         let environment = self
@@ -247,5 +247,5 @@ fn find_program(program: &OsStr, env: &[(OsString, OsString)]) -> Result<PathBuf
     std::env::split_paths(folders.unwrap_or_default())
         .map(|folder| folder.join(path))
         .find(is_program)
-        .ok_or_else(|| Error::Config(format!("{} is in no folder of PATH", path.display())))
+        .ok_or_else(|| Error::Config(format!("{} not found in PATH", path.display())))
 }

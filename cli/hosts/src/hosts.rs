@@ -42,13 +42,13 @@ impl Hosts {
     /// directory.
     pub fn new(config: Config) -> Result<Self, Error> {
         config.check()?;
-        fs::create_dir_all(&config.work).context(|| format!("make {}", config.work.display()))?;
+        fs::create_dir_all(&config.work).context(|| format!("create {}", config.work.display()))?;
         let lock = lock_folder(&config.work)?;
         let mut hosts = Vec::new();
         let mut names = Vec::new();
         for (number, host) in (1_u8..).zip(config.hosts.iter().cloned()) {
             let folder = config.work.join(&host.name);
-            fs::create_dir_all(&folder).context(|| format!("make {}", folder.display()))?;
+            fs::create_dir_all(&folder).context(|| format!("create {}", folder.display()))?;
             names.push(host.name.clone());
             let host = Host::new(host, number, folder);
             host.sweep();

@@ -64,7 +64,7 @@ impl Inner {
         let by = "restarted by itself";
         self.log.note(&self.names[at], false, by);
         if let Err(error) = self.power_on(at, by) {
-            eprintln!("{}: does not boot again: {error}", self.names[at]);
+            eprintln!("{}: reboot failed: {error}", self.names[at]);
         }
     }
 

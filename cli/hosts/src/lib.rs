@@ -60,7 +60,7 @@ pub enum Error {
     #[error("{0}")]
     Config(String),
     /// Another run is using the work directory.
-    #[error("the work folder {0} is in use by another run")]
+    #[error("the work directory {0} is in use by another run")]
     Busy(String),
 }
 

@@ -38,16 +38,16 @@ pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Erro
     // A mount hides any mounts below it, so mount outer directories first.
     folders.sort_by_key(|(target, _)| nearest(target).components().count());
     for (_, disk) in &folders {
-        fs::create_dir_all(disk).context(|| format!("make {}", disk.display()))?;
+        fs::create_dir_all(disk).context(|| format!("create {}", disk.display()))?;
     }
     // The work directory may be inside a directory that is about to be covered.
     let stash = Path::new("/dev/shm");
     tmpfs(stash, "mode=1777")?;
     let scratch = stash.join(".host");
-    fs::create_dir(&scratch).context(|| "make a scratch folder".into())?;
+    fs::create_dir(&scratch).context(|| "create a scratch directory".into())?;
     tmpfs(Path::new("/run"), "mode=755")?;
     for folder in ["/run/lock", "/run/resource-agents"] {
-        fs::create_dir(folder).context(|| format!("make {folder}"))?;
+        fs::create_dir(folder).context(|| format!("create {folder}"))?;
     }
     let mut cover = Cover { scratch, overlays: Vec::new(), folders: vec!["/run".into()] };
     for (target, disk) in &folders {
@@ -89,7 +89,7 @@ impl Cover {
         if !is_ours {
             if above == Path::new("/") {
                 let target = target.display();
-                return Err(Error::Config(format!("nothing above {target} exists")));
+                return Err(Error::Config(format!("no parent directory of {target} exists")));
             }
             let number = self.overlays.len() + self.folders.len();
             let scratch = self.scratch.join(number.to_string());
@@ -100,7 +100,7 @@ impl Cover {
                 self.folders.push(above.to_owned());
             }
         }
-        fs::create_dir_all(target).context(|| format!("make {}", target.display()))
+        fs::create_dir_all(target).context(|| format!("create {}", target.display()))
     }
 }
 
@@ -112,9 +112,9 @@ fn nearest(folder: &Path) -> &Path {
 fn overlay(over: &Path, scratch: &Path) -> Result<(), Error> {
     let (upper, work) = (scratch.join("upper"), scratch.join("work"));
     for folder in [&upper, &work] {
-        fs::create_dir_all(folder).context(|| format!("make {}", folder.display()))?;
+        fs::create_dir_all(folder).context(|| format!("create {}", folder.display()))?;
     }
-    let mode = fs::metadata(over).context(|| format!("look at {}", over.display()))?;
+    let mode = fs::metadata(over).context(|| format!("read the metadata of {}", over.display()))?;
     let _ = fs::set_permissions(&upper, fs::Permissions::from_mode(mode.permissions().mode()));
     let layers = format!(
         "lowerdir={},upperdir={},workdir={}",
@@ -133,7 +133,7 @@ fn overlay(over: &Path, scratch: &Path) -> Result<(), Error> {
 /// mounted.
 fn cover_one_by_one(over: &Path, scratch: &Path) -> Result<(), Error> {
     let original = scratch.join("original");
-    fs::create_dir_all(&original).context(|| format!("make {}", original.display()))?;
+    fs::create_dir_all(&original).context(|| format!("create {}", original.display()))?;
     bind(over, &original)?;
     tmpfs(over, "mode=755")?;
     let entries = fs::read_dir(&original).context(|| format!("list {}", over.display()))?;
@@ -150,7 +150,7 @@ fn cover_one_by_one(over: &Path, scratch: &Path) -> Result<(), Error> {
         } else {
             fs::File::create(&at).map(|_| ())
         };
-        made.context(|| format!("make {}", at.display()))?;
+        made.context(|| format!("create {}", at.display()))?;
         bind(&from, &at)?;
     }
     Ok(())

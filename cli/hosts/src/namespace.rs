@@ -37,7 +37,7 @@ impl NetworkNamespace {
     /// Creates an empty network namespace.
     pub(crate) fn create() -> Result<Self, Error> {
         on_thread(|| {
-            unshare(CloneFlags::CLONE_NEWNET).context(|| "make a network namespace".into())?;
+            unshare(CloneFlags::CLONE_NEWNET).context(|| "create a network namespace".into())?;
             Self::current()
         })
     }

@@ -13,7 +13,7 @@ pub fn become_root() -> Result<(), Error> {
         return Ok(());
     }
     unshare(CloneFlags::CLONE_NEWUSER).context(|| {
-        "make a user namespace (the machine may not allow it to ordinary users; try as root)"
+        "create a user namespace (unprivileged user namespaces may be disabled; try as root)"
             .to_owned()
     })?;
     // The kernel requires this order: setgroups must be denied before the group map is written.

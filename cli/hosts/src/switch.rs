@@ -160,7 +160,7 @@ impl Switch {
         let job: Job = Box::new(move || {
             let _ = answer.send(command.spawn());
         });
-        let gone = || Error::Config("the switch has ended".into());
+        let gone = || Error::Config("the switch has stopped".into());
         self.jobs.as_ref().ok_or_else(gone)?.send(job).map_err(|_| gone())?;
         result.recv().map_err(|_| gone())?.context(|| "start a command in the switch".into())
     }

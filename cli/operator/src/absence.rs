@@ -27,7 +27,7 @@ pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Away>> {
             Ok(stories.into_iter().map(|story| Away::new(story, info)).collect())
         }
         None => Ok(Vec::new()),
-        Some(_) => bail!("an unexpected answer"),
+        Some(_) => bail!("unexpected response from the daemon"),
     }
 }
 
@@ -51,7 +51,7 @@ impl Away {
     /// The remaining grace period, as a clause.
     pub fn patience(&self) -> Option<String> {
         let left_ms = self.left_ms?;
-        Some(format!("the cluster waits {}.{} s more for it", left_ms / 1000, left_ms % 1000 / 100))
+        Some(format!("grace period ends in {}.{} s", left_ms / 1000, left_ms % 1000 / 100))
     }
 
     /// Describes when the outage began and the events since.

@@ -72,8 +72,8 @@ pub fn names(spec: Option<&str>) -> anyhow::Result<Vec<String>> {
         None => agents::all(),
         Some(spec) => agents::of(spec).with_context(|| {
             format!(
-                "'{spec}' is not a class of agents; the classes are ocf (also as \
-                 ocf:PROVIDER), stonith, systemd, lsb and service"
+                "'{spec}' is not an agent class; valid classes are ocf (or ocf:PROVIDER), stonith, \
+                 systemd, lsb and service"
             )
         })?,
     };

@@ -40,8 +40,8 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
         severity,
         what: format!("node {} {what}", readiness.node),
         why: problems.join("; "),
-        remedy: "check the power, the network and the parameters of the device; 'systole stonith \
-                 readiness' shows whether that has helped"
+        remedy: "check the device's power, network and parameters, then verify with 'systole stonith \
+            readiness'"
             .to_owned(),
     })
 }

@@ -100,12 +100,12 @@ pub fn schema_problems(doc: &Doc) -> Vec<String> {
 pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
     let root = file.root();
     let wanted = match root.name() {
-        "cib" => root.child("configuration").context("it has no <configuration>")?,
+        "cib" => root.child("configuration").context("the file has no <configuration>")?,
         "configuration" => root,
-        other => bail!("its outermost element is <{other}>, not <cib> or <configuration>"),
+        other => bail!("the root element is <{other}>, not <cib> or <configuration>"),
     };
     let mut doc = live.clone();
-    let configuration = doc.root().child("configuration").context("the CIB has none")?.id();
+    let configuration = doc.root().child("configuration").context("the CIB has no <configuration>")?.id();
     for section in wanted.children() {
         let old = doc.node(configuration).child(section.name()).map(Node::id);
         let new = doc.copy_detached(section);

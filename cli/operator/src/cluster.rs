@@ -110,7 +110,7 @@ impl Cluster {
     pub fn info(&mut self) -> anyhow::Result<Info> {
         match self.ask(Request::Info)? {
             Response::Info(info) => Ok(*info),
-            other => bail!("an unexpected answer: {other:?}"),
+            other => bail!("unexpected response from the daemon: {other:?}"),
         }
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
     pub fn membership(&mut self) -> anyhow::Result<Membership> {
         match self.ask(Request::Membership)? {
             Response::Membership(ring) => Ok(*ring),
-            other => bail!("an unexpected answer: {other:?}"),
+            other => bail!("unexpected response from the daemon: {other:?}"),
         }
     }
 
@@ -140,7 +140,7 @@ impl Cluster {
     pub fn readiness(&mut self) -> anyhow::Result<Vec<Readiness>> {
         match self.ask(Request::Readiness)? {
             Response::Readiness(all) => Ok(all),
-            other => bail!("an unexpected answer: {other:?}"),
+            other => bail!("unexpected response from the daemon: {other:?}"),
         }
     }
 
@@ -163,7 +163,7 @@ impl Cluster {
     fn query(&mut self, operation: Operation) -> anyhow::Result<Doc> {
         match self.ask(Request::Cib { operation, force: false })? {
             Response::Cib(Some(xml)) => Doc::parse(&xml).context("the CIB cannot be read"),
-            other => bail!("an unexpected answer: {other:?}"),
+            other => bail!("unexpected response from the daemon: {other:?}"),
         }
     }
 }

@@ -87,7 +87,7 @@ pub fn check_score(score: &str) -> anyhow::Result<()> {
     if word == "INFINITY" || word.parse::<u32>().is_ok() {
         return Ok(());
     }
-    bail!("'{score}' is not a valid score; use a whole number, INFINITY or -INFINITY")
+    bail!("'{score}' is not a valid score; use an integer, INFINITY or -INFINITY")
 }
 
 /// Builds a location constraint.

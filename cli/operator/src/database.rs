@@ -121,7 +121,7 @@ fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String
         Response::Attributes(all) => {
             Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
         }
-        other => Err(anyhow!("an unexpected answer: {other:?}")),
+        other => Err(anyhow!("unexpected response from the daemon: {other:?}")),
     }
 }
 

@@ -130,7 +130,7 @@ pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
     let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
     (!ids.is_empty()).then(|| {
-        format!("the deletion first stops {ids}, and for that time all dependent resources")
+        format!("the deletion first stops {ids}, which temporarily stops all dependent resources")
     })
 }
 
@@ -209,8 +209,8 @@ fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow:
     };
     let (id, node) = (&rsc.shown_id, &view.nodes[at].name);
     let reason = format!(
-        "nothing was deleted: {id} has failed on {node} and is blocked, and deleting it could get that node \
-         fenced; stop it by hand and run 'systole resource cleanup {id}' first, or use --force"
+        "nothing was deleted: {id} failed on {node} and is blocked, and deleting it could get that node \
+         fenced; stop it manually and run 'systole resource cleanup {id}' first, or use --force"
     );
     Err(refusal(exit::UNSAFE, reason))
 }
@@ -226,7 +226,7 @@ fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::
         let (Some(id), Idle::Busy(why)) = (running.next(), idle) else { return Ok(cib) };
         if since.elapsed() + 2 * POLL >= STOP_TIMEOUT {
             let reason = format!(
-                "nothing was deleted: {id} has not stopped within {} s ({why}); stop it with 'systole \
+                "nothing was deleted: {id} did not stop within {} s ({why}); stop it with 'systole \
                  resource disable {id} --wait=SECONDS' first, or use --force",
                 STOP_TIMEOUT.as_secs()
             );

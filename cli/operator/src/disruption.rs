@@ -71,7 +71,7 @@ fn listed(objections: &[Objection]) -> String {
 }
 
 fn refused(reasons: &str) -> anyhow::Error {
-    let remedy = "on the command line, --force does it anyway";
+    let remedy = "use --force on the command line to override";
     refusal(exit::UNSAFE, format!("nothing was changed: {reasons}; {remedy}"))
 }
 

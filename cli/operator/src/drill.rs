@@ -140,17 +140,17 @@ fn check_as_seen(cluster: &mut Cluster, node: &str, seen: &Seen) -> anyhow::Resu
         info.nodes.iter().any(|(_, name, member)| name == node && *member),
         "{node} is not a member of the cluster: see 'systole node list'"
     );
-    ensure!(info.name != node, "this is {node}: run the drill on another node");
+    ensure!(info.name != node, "{node} is the local node: run the drill on another node");
     let ring = cluster.membership()?;
     ensure!(
         others_have_quorum(&ring, &[node]),
-        "without {node} the other nodes have no quorum: start those that are down first, and the \
-         witness if there is one"
+        "without {node} the other nodes have no quorum: first start the offline nodes, and the witness if \
+         there is one"
     );
     let awkward = seen.view.nodes.iter().any(|n| *n.name == *node && n.maintenance);
     ensure!(
         !awkward && !seen.view.in_maintenance,
-        "in maintenance mode the resources of {node} stay where they are: end it first"
+        "the resources of {node} cannot move in maintenance mode: disable maintenance mode first"
     );
     let readiness = cluster.readiness()?;
     let dead = readiness.iter().find(|r| r.node == *node && r.state == Ready::No);
@@ -181,8 +181,7 @@ impl Drill<'_> {
         let was_standby = known.is_some_and(|known| known.standby);
         if !was_standby {
             self.say(&format!(
-                "Moving the resources away from {node}. If this is interrupted: systole node unstandby \
-                 {node}"
+                "Moving resources off {node}. If interrupted, run: systole node unstandby {node}"
             ));
             let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
             disruption::change(self.cluster, cib, self.consent, &mut |cib| {
@@ -193,7 +192,7 @@ impl Drill<'_> {
         let handed_over = self.hand_over(&before);
         if let Err(error) = handed_over.and_then(|seen| check_as_seen(self.cluster, node, &seen)) {
             self.end_standby(was_standby)?;
-            bail!("{error:#}; {node} was not fenced, and may run resources as before");
+            bail!("{error:#}; {node} was not fenced and can run resources as before");
         }
         let passed = match self.fence() {
             Ok(passed) => passed,
@@ -204,11 +203,11 @@ impl Drill<'_> {
                     info.is_ok_and(|info| info.nodes.iter().any(|n| n.1 == *node && n.2));
                 if is_member {
                     self.end_standby(was_standby)?;
-                    bail!("the drill has failed: {error:#}. {node} is up and runs resources again");
+                    bail!("the drill failed: {error:#}. {node} is up and can run resources again");
                 }
                 bail!(
-                    "the drill has failed: {error:#}. {node} is not a member and in standby. Start it, \
-                     then run 'systole node unstandby {node}'"
+                    "the drill failed: {error:#}. {node} is not a member and is still in standby. Start \
+                     it, then run 'systole node unstandby {node}'"
                 );
             }
         };
@@ -233,9 +232,9 @@ impl Drill<'_> {
             }
             idle = if busy { 0 } else { idle + 1 };
             if idle >= IDLE || since.elapsed() > self.patience {
-                ensure!(here.is_empty(), "{} cannot be moved away", here.join(", "));
+                ensure!(here.is_empty(), "{} cannot be moved off the node", here.join(", "));
                 ensure!(lost.is_empty(), "{} cannot run on another node", lost.join(", "));
-                bail!("the cluster still has something to do: see 'systole status'");
+                bail!("the cluster still has pending actions: see 'systole status'");
             }
             std::thread::sleep(PAUSE);
         }
@@ -255,7 +254,7 @@ impl Drill<'_> {
             tag: Some("drill".to_owned()),
         })?;
         let fenced = begun.elapsed();
-        self.say(&format!("The fence device has confirmed it. Waiting for {node} to return"));
+        self.say(&format!("The fence device confirmed the fencing. Waiting for {node} to rejoin"));
         let since = Instant::now();
         loop {
             // An unchanged ring means that the other nodes have not yet noticed the node's loss.
@@ -279,7 +278,7 @@ impl Drill<'_> {
             }
             ensure!(
                 since.elapsed() < self.patience,
-                "it was fenced after {:.1} s, but did not return within {} s",
+                "the node was fenced after {:.1} s, but did not rejoin within {} s",
                 fenced.as_secs_f64(),
                 self.patience.as_secs()
             );

@@ -25,12 +25,12 @@ pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
     let hint = hint(name, known.iter().copied());
     let remedy = match known {
         _ if !hint.is_empty() => hint,
-        [] => "; there is none yet".to_owned(),
+        [] => "; none are defined".to_owned(),
         known if known.len() > NAMES_MAX => {
             let more = known.len() - NAMES_MAX;
-            format!("; there are {} and {more} more", known[..NAMES_MAX].join(", "))
+            format!("; available: {} and {more} more", known[..NAMES_MAX].join(", "))
         }
-        known => format!("; there are {}", known.join(", ")),
+        known => format!("; available: {}", known.join(", ")),
     };
     no_such(format!("{what} '{name}' does not exist{remedy}"))
 }

@@ -53,7 +53,7 @@ pub(crate) fn read(words: &[String]) -> anyhow::Result<Entry> {
     let Some(found) = shape::named(kind) else {
         let known: Vec<&str> = shape::KINDS.iter().map(|kind| kind.shape.word).collect();
         let hint = hint(kind, known.iter().copied());
-        bail!("'{kind}' is not a kind of entry{hint}; there are {}", known.join(", "));
+        bail!("unknown entry type '{kind}'{hint}; valid types: {}", known.join(", "));
     };
     let (element, members) = build::build(&found.shape, words)?;
     Ok(Entry { section: found.section, element, members })
@@ -99,7 +99,7 @@ pub(crate) fn change(
 ) -> anyhow::Result<()> {
     let name = doc.node(at).name();
     let kind = shape::of(section, name)
-        .with_context(|| format!("a {name} cannot be changed like this"))?;
+        .with_context(|| format!("a {name} cannot be changed with this command"))?;
     let (parts, members) = build::parts(&kind.shape, words, false)?;
     ensure!(members.is_empty(), "'{}' is not of the form NAME=VALUE", members.join(" "));
     how(doc, at, parts.root())

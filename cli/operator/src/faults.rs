@@ -98,16 +98,16 @@ impl fmt::Display for Consequence {
         let (stay, are) = if self.names.len() == 1 { ("stays", "is") } else { ("stay", "are") };
         match self.outcome {
             Outcome::Unfenced => {
-                write!(f, "no fence device covers {names}, so what ran there is not recovered")
+                write!(f, "no fence device covers {names}, so resources that ran there are not recovered")
             }
-            Outcome::Down => write!(f, "{names} {stay} down, as {detail}"),
+            Outcome::Down => write!(f, "{names} {stay} down because {detail}"),
             Outcome::Blocked => write!(f, "{names} {stay} blocked until {detail}"),
-            Outcome::Unpromoted => write!(f, "no instance of {names} is promoted, as {detail}"),
-            Outcome::Unnoticed => write!(f, "nobody notices, as {detail}"),
+            Outcome::Unpromoted => write!(f, "no instance of {names} is promoted because {detail}"),
+            Outcome::Unnoticed => write!(f, "the failure is not detected because {detail}"),
             Outcome::Fenced => write!(f, "{names} {are} fenced"),
             Outcome::Moved => write!(
                 f,
-                "{names} {are} moved {detail}, although this does not concern {}",
+                "{names} {are} moved {detail}, although the failure does not affect {}",
                 if self.names.len() == 1 { "it" } else { "them" }
             ),
             Outcome::Restarted => write!(f, "{names} {are} restarted {detail}"),
@@ -126,12 +126,12 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { tried, survived, left_out, .. } = self;
         if *tried == 0 {
-            return f.write_str("No resource runs, so no failure was simulated.");
+            return f.write_str("No resources are running, so no failure was simulated.");
         }
         let assumed = if self.assumed_up { " as if all nodes were up" } else { "" };
         write!(f, "{tried} failures simulated{assumed}: everything kept running in {survived}.")?;
         if *left_out > 0 {
-            write!(f, " {left_out} more were left out, as {FAULTS_MAX} is the limit.")?;
+            write!(f, " {left_out} more were skipped because the limit is {FAULTS_MAX}.")?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ pub struct Entry {
 /// As [`Cluster::ask`].
 pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
     let Response::Fencing(records) = cluster.ask(Request::FencingHistory)? else {
-        bail!("an unexpected answer");
+        bail!("unexpected response from the daemon");
     };
     let entries = records.into_iter().map(|(record, at)| {
         let (state, reason) = match record.state {

@@ -59,7 +59,7 @@ pub fn left_on(view: &Overview, node: &str) -> Vec<String> {
     let told = |rsc: &RscView| {
         let notes = status::notes(view, rsc);
         let why = match &rsc.pending {
-            Some(operation) => format!("its {operation} is under way"),
+            Some(operation) => format!("{operation} in progress"),
             None if notes.is_empty() => "not stopped yet".to_owned(),
             None => notes.join(", "),
         };
@@ -116,7 +116,7 @@ pub fn transient_attributes(
         Response::Attributes(found) => {
             Ok(found.into_iter().map(|(name, _, value)| (name, value)).collect())
         }
-        other => bail!("an unexpected answer: {other:?}"),
+        other => bail!("unexpected response from the daemon: {other:?}"),
     }
 }
 

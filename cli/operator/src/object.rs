@@ -30,7 +30,7 @@ pub fn create(cib: &Doc, kind: &str, words: &[String]) -> anyhow::Result<Operati
 /// If the object does not exist; the error lists the existing ones.
 pub fn find<'a>(cib: &'a Doc, kind: &str, id: &str) -> anyhow::Result<Node<'a>> {
     let (section, element) =
-        entry::place(kind).with_context(|| format!("'{kind}' is not a kind"))?;
+        entry::place(kind).with_context(|| format!("unknown object type '{kind}'"))?;
     let all = || {
         let section = cib_model::section(cib.root(), section);
         let all = section.into_iter().flat_map(|section| section.descendants());

@@ -61,7 +61,7 @@ impl fmt::Display for Order {
         match self {
             Order::Move { resource, node } => write!(f, "Move {resource} to {node}"),
             Order::Clear { resource } => {
-                write!(f, "Let the cluster choose the node of {resource} again")
+                write!(f, "Clear the move and ban constraints of {resource}")
             }
             Order::Restart { resource } => write!(f, "Restart {resource}"),
             Order::CleanUp { resource, node } => {
@@ -70,9 +70,9 @@ impl fmt::Display for Order {
                 node.iter().try_for_each(|node| write!(f, " on {node}"))
             }
             Order::Standby { node, on: true } => write!(f, "Move all resources off {node}"),
-            Order::Standby { node, on: false } => write!(f, "Let resources run on {node} again"),
+            Order::Standby { node, on: false } => write!(f, "Take {node} out of standby"),
             Order::Maintenance { node, on: true } => write!(f, "Put {node} into maintenance"),
-            Order::Maintenance { node, on: false } => write!(f, "End the maintenance of {node}"),
+            Order::Maintenance { node, on: false } => write!(f, "Take {node} out of maintenance"),
         }
     }
 }
@@ -81,17 +81,17 @@ impl Order {
     /// A caveat about what the prediction omits.
     pub fn note(&self) -> &'static str {
         match self {
-            Order::Move { .. } => "It stays there until you let the cluster choose the node again.",
-            Order::Restart { .. } => "Once everything has stopped, it starts again.",
+            Order::Move { .. } => "The resource stays on that node until you clear the move.",
+            Order::Restart { .. } => "The resource starts again once everything has stopped.",
             Order::CleanUp { .. } => {
-                "The cluster forgets the failures, finds out the present state, and tries again what has \
-                 failed. What follows depends on the state that is found."
+                "The cluster clears the failures, probes the current state, and retries the failed \
+                 operations. Further actions depend on the probe results."
             }
             Order::Standby { on: true, .. } => {
-                "The node stays a member, and runs no resources until you end the standby."
+                "The node remains a member, but runs no resources until you take it out of standby."
             }
             Order::Maintenance { on: true, .. } => {
-                "What runs there goes on, and the cluster neither checks nor recovers it."
+                "Resources on the node keep running, but the cluster does not monitor or recover them."
             }
             _ => "",
         }
@@ -116,7 +116,7 @@ impl Order {
                 done.map_err(|error| {
                     error.context(format!(
                         "{node} may be in standby because of a failure, or until it restarts: clear the \
-                         failures on it"
+                         node's failures"
                     ))
                 })
             }
@@ -138,7 +138,7 @@ impl Order {
         };
         let after = change::after(&cib, &operation).map_err(refused)?;
         let preview = change::preview(&cib, &after, &Installed)?;
-        ensure!(!preview.changes.is_empty(), "already in that state: there is nothing to do");
+        ensure!(!preview.changes.is_empty(), "already in that state: nothing to do");
         disruption::ensure_none(&cib, &after)?;
         Ok(Prospect { preview, version })
     }
@@ -151,7 +151,7 @@ impl Order {
         let (cib, info) = (cluster.cib()?, cluster.info()?);
         ensure!(
             Version::of(&cib).config() == seen.version,
-            "nothing was done: the configuration has changed in the meantime, so look at the effects again"
+            "nothing was done: the configuration has changed since the preview; review the effects again"
         );
         match self {
             Order::Restart { resource } => {

@@ -39,7 +39,7 @@ pub fn set(cib: &Doc, pairs: &[String]) -> anyhow::Result<Operation> {
         let [one, other] = names.map(quoted);
         let pair = format!("nvpair[@name={one} or @name={other}]");
         let xpath = format!("/cib/configuration/crm_config//{pair}");
-        let what = format!("option {name} that is set; see 'systole property list'");
+        let what = format!("configured option {name}; see 'systole property list'");
         operations.push(edit::delete(cib, &xpath, &what)?);
     }
     Ok(Operation::Transaction(operations))

@@ -427,7 +427,7 @@ pub fn restart(
     })?;
     let stopped = release(cluster, &resume, patience, |cib| active(cib, id).is_none())
         .with_context(|| format!("{id} cannot be started before {end}"))?;
-    ensure!(stopped, "{id} has not stopped within {} s; it may start again", patience.as_secs());
+    ensure!(stopped, "{id} did not stop within {} s; it is allowed to start again", patience.as_secs());
     Ok(())
 }
 
@@ -448,7 +448,7 @@ fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
         None => bail!("{id} is not running, so it cannot be restarted"),
         Some(rsc) if !rsc.managed => bail!("{id} is not managed, so it cannot be restarted"),
         Some(rsc) if is_stopped(&rsc) => bail!(
-            "{id} is being stopped, or somebody else is restarting it: wait until that is done"
+            "{id} is being stopped, or another restart is in progress: wait for it to finish"
         ),
         Some(_) => Ok(()),
     }

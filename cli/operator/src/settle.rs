@@ -53,7 +53,7 @@ pub fn settle(
     let (cib, left) = last.expect("the cluster is checked at least once");
     let Waited::TimedOut(why) = waited else { return Ok(cib) };
     let left = why.filter(|_| left.is_empty()).unwrap_or_else(|| left.join(", "));
-    let reason = format!("the cluster has not finished within {} s: {left}", patience.as_secs());
+    let reason = format!("the cluster did not finish within {} s: {left}", patience.as_secs());
     Err(refusal(exit::TIMEOUT, reason))
 }
 
@@ -72,5 +72,5 @@ pub fn new_failures(before: &Doc, after: &Doc) -> Vec<String> {
     let new = failures(after).into_iter().collect::<Vec<_>>();
     let old = failures(before);
     let new = new.into_iter().filter(|failure| !old.contains(failure));
-    new.map(|(what, _, why)| format!("{what} has failed: {why}")).collect()
+    new.map(|(what, _, why)| format!("{what} failed: {why}")).collect()
 }

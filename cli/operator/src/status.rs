@@ -125,14 +125,14 @@ pub struct Fencing {
 }
 
 /// Retry notes for a failed fence.
-const RETRIED: &str = "it is being retried";
+const RETRIED: &str = "the operation is being retried";
 
 impl Fencing {
     /// Describes when a failed fence is retried.
     fn again(&self) -> &'static str {
         match self.given_up {
             true => {
-                "it is tried again when the configuration or the membership changes, or after \
+                "the operation is retried when the configuration or the membership changes, or after \
                  cluster-recheck-interval"
             }
             false => RETRIED,
@@ -148,7 +148,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let info = cluster.info()?;
     let cib = cluster.cib()?;
     let Response::Fencing(mut fencing) = cluster.ask(Request::FencingHistory)? else {
-        bail!("an unexpected answer");
+        bail!("unexpected response from the daemon");
     };
     let powerless = last_of_each(&fencing).into_iter();
     let powerless: Vec<Record> =
@@ -378,13 +378,13 @@ fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
         let name = &view.nodes[node].name;
         match (is_ban, promoted, is_on(view, rsc, node, promoted)) {
             (false, false, true) => format!("kept on {name} by a move"),
-            (false, false, false) => format!("a move wants it on {name}"),
+            (false, false, false) => format!("move to {name} requested"),
             (false, true, true) => format!("kept promoted on {name} by a move"),
-            (false, true, false) => format!("a move wants it promoted on {name}"),
+            (false, true, false) => format!("promotion on {name} requested by a move"),
             (true, false, false) => format!("kept off {name} by a ban"),
-            (true, false, true) => format!("a ban wants it off {name}"),
+            (true, false, true) => format!("banned from {name}, but still active there"),
             (true, true, false) => format!("kept from being promoted on {name} by a ban"),
-            (true, true, true) => format!("a ban wants it unpromoted on {name}"),
+            (true, true, true) => format!("banned from promotion on {name}, but still promoted there"),
         }
     };
     wishes.map(told).collect()

@@ -206,9 +206,9 @@ pub fn parse(cib: &Doc, text: &str) -> anyhow::Result<Doc> {
     let has_nodes =
         |cib: &Doc| section(cib, "nodes").is_some_and(|nodes| nodes.child("node").is_some());
     if has_nodes(cib) && !has_nodes(&after) {
-        let reason = "the text names no node, so it is not a whole configuration, and everything else \
-                      would be deleted; 'systole config show' prints all of it, and 'systole config \
-                      add' adds an entry";
+        let reason = "the input defines no nodes, so it is not a complete configuration, and everything \
+            else would be deleted; 'systole config show' prints the complete configuration, and 'systole \
+            config add' adds an entry";
         return Err(refusal(exit::ERROR, reason));
     }
     Ok(after)
@@ -288,8 +288,8 @@ fn changed(
     {
         let section = SECTIONS.into_iter().find(|known| known == section);
         let section = section
-            .with_context(|| format!("after 'xml' comes a section: {}", SECTIONS.join(", ")))?;
-        let new = Doc::parse(xml).context("this is not an XML element")?;
+            .with_context(|| format!("'xml' must be followed by a section name: {}", SECTIONS.join(", ")))?;
+        let new = Doc::parse(xml).context("invalid XML element")?;
         let id = new.root().attr("id").map(str::to_owned);
         let (line, members) = (entry.line, Vec::new());
         return Ok(Read {
@@ -341,7 +341,7 @@ fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
         for member in &read.members {
             let at = if read.line == 0 { String::new() } else { format!("line {}: ", read.line) };
             ensure!(resources.contains_key(member), "{at}resource '{member}' does not exist");
-            ensure!(inside.insert(member.clone()), "{at}resource '{member}' is in two others");
+            ensure!(inside.insert(member.clone()), "{at}resource '{member}' has two parent resources");
         }
     }
     let mut doc = Doc::new("configuration");
@@ -371,7 +371,7 @@ fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
     }
     let lost = all.iter().find(|read| !read.is_placed);
     let id = lost.and_then(|read| read.id.as_deref());
-    ensure!(lost.is_none(), "resource '{}' is inside of itself", id.unwrap_or_default());
+    ensure!(lost.is_none(), "resource '{}' contains itself", id.unwrap_or_default());
     Ok(doc)
 }
 

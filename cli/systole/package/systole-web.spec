@@ -11,8 +11,8 @@ License: GPL-2.0-or-later
 Requires: systole
 
 %description
-Shows and controls a high-availability cluster in a browser, and provides
-its state to other programs.
+Provides a web console, an API and metrics for monitoring and managing a
+high-availability cluster.
 
 %install
 cp -a %{stage}/. %{buildroot}

@@ -24,12 +24,12 @@ Conflicts: pacemaker-remote
 Conflicts: pacemaker-schemas
 
 %description
-Systole keeps databases, virtual IP addresses and containers alive on a
-group of machines. It is a drop-in replacement for Pacemaker and
+Systole keeps databases, virtual IP addresses and containers running on a
+cluster of machines. It is a drop-in replacement for Pacemaker and
 Corosync: it reads the same configuration, runs OCF and fence agents
 unmodified, and provides the same tools, so that crmsh and pcs work on it.
 
-Installing the package starts nothing.
+Installing the package does not start any service.
 
 %install
 cp -a %{stage}/. %{buildroot}

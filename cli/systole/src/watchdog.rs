@@ -9,8 +9,8 @@ pub(crate) const NAMES: &[&str] = &["fence_watchdog"];
 
 const AGENT: Agent = Agent {
     short: "Waits until the watchdog of a lost node has restarted it",
-    long: "A node with an armed watchdog is restarted if it has lost quorum and does not stop everything in \
-           time. The cluster itself waits for that, if fencing-watchdog-timeout is set.",
+    long: "A node with an armed watchdog is restarted if it loses quorum and does not stop its resources \
+        in time. The cluster itself waits for the restart if fencing-watchdog-timeout is set.",
     specs: SPECS,
     actions: &[
         "name=\"on\"",
@@ -23,7 +23,7 @@ const AGENT: Agent = Agent {
 };
 
 const SPECS: &[Spec] = &[
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "What to do"),
+    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action"),
     spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
     spec("usage", Some('h'), "help", "", Switch, None, "Print this help"),
 ];
@@ -56,6 +56,6 @@ fn answer(name: &str, given: &Given) -> Result<String, String> {
         "metadata" => Ok(metadata(name, &AGENT) + "\n"),
         // The device has no dependencies, so these always succeed.
         "monitor" | "validate-all" => Ok(String::new()),
-        action => Err(format!("only the cluster can do \"{action}\": use 'systole stonith fence'")),
+        action => Err(format!("only the cluster can perform \"{action}\": use 'systole stonith fence'")),
     }
 }

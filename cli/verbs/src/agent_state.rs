@@ -6,8 +6,8 @@ use cli_operator::agent_state;
 /// Handling of the state that resource agents store in the configuration.
 #[derive(clap::Args)]
 pub(crate) struct AgentState {
-    /// Also change what resource agents have written, such as which replica has the latest data. Old
-    /// values can get a stale replica promoted
+    /// Also overwrite state stored by resource agents, such as which replica has the latest data. Old
+    /// values can cause a stale replica to be promoted
     #[arg(long)]
     reset_agent_state: bool,
 }

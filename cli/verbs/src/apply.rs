@@ -19,8 +19,9 @@ use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::with_status;
 
-/// Replaces the sections of the configuration that the file contains; all others are left as they
-/// are, and so is the state of resource agents. Exit status: 0 applied or already up to date, 10 changes pending (dry run), 11 declined.
+/// Replaces the sections of the configuration that the file contains; other sections and the state
+/// of resource agents are unchanged. Exit status: 0 applied or already up to date, 10 changes pending (dry run),
+/// 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// File with a CIB, or its <configuration>, containing the sections to replace, or with a complete
@@ -93,8 +94,8 @@ fn preview_and_change(
         end_of(time)?;
         ensure!(
             unconfirmed::holder(before).is_none(),
-            "nothing was changed: an earlier change still waits for its confirmation; keep it with 'systole \
-             confirm', or wait until it is taken back"
+            "nothing was changed: an earlier change is still awaiting confirmation; keep it with 'systole \
+             confirm', or wait until it is rolled back"
         );
     }
     let mut preview = Preview::of(before, after);
@@ -130,8 +131,7 @@ fn preview_and_change(
     session.change_with_consent(cib, &mut |cib| {
         // Ignore the status section, which changes constantly.
         if Version::of(cib).config() != Version::of(before).config() {
-            let reason = "somebody else has changed the configuration in the meantime; nothing was applied, so \
-                          try again";
+            let reason = "the configuration was changed concurrently; nothing was applied, so try again";
             return Err(refusal(ErrorKind::OldData.exit_code(), reason));
         }
         match &until {
@@ -148,7 +148,7 @@ fn preview_and_change(
     if let Some(until) = until {
         tell!(
             session.json,
-            "This is taken back at {until} unless you run 'systole confirm' before."
+            "This change will be rolled back at {until} unless you run 'systole confirm' first."
         );
     }
     Ok(0)
@@ -157,7 +157,7 @@ fn preview_and_change(
 /// Confirms the pending change, which cancels its rollback.
 pub(crate) fn confirm(session: &mut Session) -> anyhow::Result<()> {
     session
-        .change_as(&|cib| delete(cib, unconfirmed::PATH, "change that waits for its confirmation"))
+        .change_as(&|cib| delete(cib, unconfirmed::PATH, "change awaiting confirmation"))
 }
 
 /// Prompts for confirmation. Anything but yes means no.

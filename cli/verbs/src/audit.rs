@@ -47,7 +47,7 @@ fn text(found: &[Finding], has_conf: bool) -> String {
             "Every node can be fenced by every other one, and no single failure prevents that.\n";
     }
     if !has_conf {
-        out += "The addresses of the nodes are not known: name their corosync.conf with --conf.\n";
+        out += "The node addresses are unknown: specify the cluster's corosync.conf with --conf.\n";
     }
     out
 }

@@ -143,7 +143,7 @@ fn show(
             let found = cib.xpath_elements(expression);
             let found = found
                 .map_err(|e| anyhow!("'{expression}' is not a valid XPath expression: {e}"))?;
-            ensure!(!found.is_empty(), "nothing in the CIB is found by '{expression}'");
+            ensure!(!found.is_empty(), "nothing in the CIB matches '{expression}'");
             found.into_iter().map(|id| cib.node(id)).collect()
         }
         (Some(name), _) => {
@@ -152,7 +152,7 @@ fn show(
                 let configuration = cib.root().child("configuration");
                 let known = configuration.into_iter().flat_map(|c| c.children());
                 let known: Vec<&str> = known.map(|node| node.name()).collect();
-                format!("the CIB has no section '{name}', but {}, status", known.join(", "))
+                format!("the CIB has no section '{name}'; available: {}, status", known.join(", "))
             })?]
         }
         (None, None) => vec![cib.root()],
@@ -215,7 +215,7 @@ fn push(session: &mut Session, base: &Doc, mut new: Doc) -> anyhow::Result<()> {
         patchset.detach(version);
     }
     session.change(Operation::Patch { xml: patchset.root().to_xml(Style::Compact) }).context(
-        "the changes conflict with the cluster's CIB; make them again, based on 'systole cib show'",
+        "the changes conflict with the cluster's CIB; redo them on a fresh copy from 'systole cib show'",
     )
 }
 

@@ -34,7 +34,7 @@ pub(crate) enum Verb {
     Status,
     /// Move or stop the resources of this node, and wait until it has left the cluster
     Stop(stop::Args),
-    /// Reload corosync.conf on all nodes, or on none if any node cannot
+    /// Reload corosync.conf on all nodes; if any node cannot load it, no node does
     ///
     /// Each node reads its own copy of the file, so update all nodes first.
     Reload,
@@ -139,7 +139,7 @@ fn reload(
     newcomer: &str,
 ) -> anyhow::Result<()> {
     let Response::Reloaded(changes) = session.ask(Request::Reload { text, new_key })? else {
-        bail!("an unexpected answer");
+        bail!("unexpected response from the daemon");
     };
     if session.json {
         print_json(&serde_json::json!({ "changes": changes }));
@@ -153,8 +153,8 @@ fn reload(
     let absent = session.info()?.nodes.into_iter().filter(|(_, _, member)| !member);
     for (_, name, _) in absent.filter(|node| !changes.is_empty() && node.1 != newcomer) {
         outln!(
-            "{name} is not a member. Before it is started, give it the new files: copy them, or run \
-             'systole cluster node add {name} ADDRESS'."
+            "{name} is not a member. Update its files before starting it: copy them, or run 'systole \
+             cluster node add {name} ADDRESS'."
         );
     }
     Ok(())
@@ -218,7 +218,7 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         let state = if lost.is_empty() {
             "all peers reachable".to_owned()
         } else {
-            format!("no answer from {}", lost.join(", "))
+            format!("no response from {}", lost.join(", "))
         };
         outln!("  link {} ({}): {state}", link.number, link.address);
     }

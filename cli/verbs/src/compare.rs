@@ -74,8 +74,8 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
     let program = pacemaker::program()?;
     if !json {
         outln!(
-            "Pacemaker ({}) and Systole plan for the same inputs. Only the actions and their nodes are compared, \
-             not their order and parameters.",
+            "Running the schedulers of Pacemaker ({}) and Systole on the same inputs. Only the actions and \
+             their nodes are compared, not their order and parameters.",
             program.display()
         );
     }
@@ -101,8 +101,8 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
     }
     ensure!(
         last.is_some(),
-        "there was no input in {}: Pacemaker saves them on the node that is its DC, which 'crmadmin \
-         --dc_lookup' names",
+        "no scheduler inputs found in {}: Pacemaker saves them on its DC; find that node with 'crmadmin \
+         --dc_lookup'",
         args.inputs.display()
     );
     tell(&summary, json)?;

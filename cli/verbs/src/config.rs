@@ -14,8 +14,8 @@ use crate::{objects, print_json};
 
 /// Header above the text in the editor.
 const HEAD: &str = "\
-# The configuration of the cluster. Save it and leave the editor to see what a change does; nothing is
-# changed before you have agreed. An entry begins at the start of a line, and indented lines continue it.
+# The configuration of the cluster. Save it and exit the editor to preview your changes; nothing is
+# changed until you confirm. An entry begins at the start of a line, and indented lines continue it.
 # 'systole config --help' describes the entries.
 
 ";
@@ -24,7 +24,7 @@ const HEAD: &str = "\
 pub(crate) enum Verb {
     /// Print the configuration as text; 'systole apply' reads it back
     Show {
-        /// Only these kinds of entries, such as `primitive` or `order`
+        /// Only these entry types, such as `primitive` or `order`
         kinds: Vec<String>,
         /// Print commands that recreate the configuration in an empty cluster
         #[arg(long, conflicts_with = "kinds")]
@@ -32,7 +32,7 @@ pub(crate) enum Verb {
     },
     /// Add an entry, such as `order db-first db then web kind=Optional`
     Add {
-        /// The kind of entry, followed by its arguments
+        /// The entry type, followed by its arguments
         #[arg(required = true)]
         words: Vec<String>,
     },

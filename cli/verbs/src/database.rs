@@ -31,12 +31,12 @@ pub(crate) enum Verb {
         #[arg(long = "dry-run")]
         only_show: bool,
     },
-    /// Change settings, and restart the servers in a safe order if they need it
+    /// Change settings, and restart the servers in a safe order if required
     Set {
         /// The database
         name: String,
-        /// Settings of PostgreSQL, or parameters such as durability; an empty value resets one. Without any, pending
-        /// restarts are made
+        /// PostgreSQL settings, or parameters such as durability; an empty value resets one. If none are given,
+        /// pending restarts are performed
         #[arg(value_name = "NAME=VALUE")]
         settings: Vec<String>,
         /// Leave restarts pending
@@ -53,14 +53,14 @@ pub(crate) enum Verb {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Promote a standby although the node with the latest commits is missing
+    /// Promote a standby even though the node with the latest commits is missing
     Promote {
         /// The database
         name: String,
         /// The standby
         #[arg(long)]
         node: String,
-        /// Do it; without this, only show what may be lost
+        /// Perform the promotion; without this option, only show what may be lost
         #[arg(long)]
         accept_data_loss: bool,
     },
@@ -88,7 +88,7 @@ pub(crate) struct Waiting {
 pub(crate) struct Create {
     /// The name of the database's resource
     name: String,
-    /// The kind of database
+    /// The database engine
     engine: Engine,
     /// Parameters of the agent, such as durability=async or data_dir=/srv/pg
     #[arg(value_name = "NAME=VALUE")]
@@ -99,16 +99,16 @@ pub(crate) struct Create {
     /// An IP address at which clients reach a standby, or the primary if there is none
     #[arg(long, value_name = "IP")]
     read_address: Option<std::net::IpAddr>,
-    /// The nodes that run it (default: all, including those that are added later)
+    /// The nodes that run the database (default: all, including nodes added later)
     #[arg(long, value_delimiter = ',', value_name = "NODE,...")]
     nodes: Vec<String>,
-    /// The TCP port (default: the first one from 5432 on that is free on all nodes)
+    /// The TCP port (default: the first port, starting at 5432, that is free on all nodes)
     #[arg(long)]
     port: Option<u16>,
-    /// A line for pg_hba.conf; may be repeated (default: passwords from the nodes' networks)
+    /// A line for pg_hba.conf; may be repeated (default: password authentication from the nodes' networks)
     #[arg(long, value_name = "LINE")]
     hba: Vec<String>,
-    /// Take over the server with this data directory
+    /// Adopt the existing server that uses this data directory
     #[arg(long, value_name = "DATA_DIR")]
     adopt: Option<String>,
     #[command(flatten)]
@@ -125,7 +125,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         Verb::Switchover { name, to, only_show } => {
             let (old, new) = database::switchover_target(session, &name, to.as_deref())?;
             if old == new {
-                print_done(json, "unchanged", &[&new], &format!("{new} is the primary already"));
+                print_done(json, "unchanged", &[&new], &format!("{new} is already the primary"));
             } else if only_show {
                 print_done(
                     json,
@@ -169,7 +169,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 if !accept_data_loss {
                     return Err(refusal(
                         UNSAFE,
-                        format!("nothing was changed. {loss} To go on, add --accept-data-loss"),
+                        format!("nothing was changed. {loss} To proceed, add --accept-data-loss"),
                     ));
                 }
                 note(json, &loss);
@@ -184,7 +184,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 json,
                 "removed",
                 &[&name],
-                &format!("{name} is stopped and removed. {kept}"),
+                &format!("{name} was stopped and removed. {kept}"),
             );
         }
     }
@@ -236,7 +236,7 @@ fn status(session: &mut Session, name: Option<String>) -> anyhow::Result<()> {
     match &found[..] {
         [one] if session.json && name.is_some() => print_json(one),
         _ if session.json => print_json(&found),
-        [] => outln!("There is no database. 'systole database create' makes one."),
+        [] => outln!("There is no database. Create one with 'systole database create'."),
         _ => outln!("{}", found.iter().map(text).collect::<Vec<_>>().join("\n\n")),
     }
     Ok(())

@@ -94,7 +94,7 @@ fn watch_for_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
     signals.add(Signal::SIGINT);
     signals.add(Signal::SIGTERM);
     signals.add(Signal::SIGHUP);
-    signals.thread_block().context("cannot catch signals")?;
+    signals.thread_block().context("cannot install signal handlers")?;
     let flag = Arc::clone(&stop);
     thread::spawn(move || {
         while signals.wait().is_ok() {
@@ -132,7 +132,7 @@ impl Demo {
         stop: &Arc<AtomicBool>,
     ) -> anyhow::Result<Demo> {
         let work = work.path.as_path();
-        let exe = std::env::current_exe().context("cannot find this program")?;
+        let exe = std::env::current_exe().context("cannot find the current executable")?;
         work::clear(work)?;
         work::write_configuration(work)?;
         work::link_tools(work, &exe)?;
@@ -177,7 +177,7 @@ impl Demo {
         // The web service responds before its start has completed and propagated.
         thread::sleep(Duration::from_secs(1));
         say(&format!(
-            "\nThe VIP {VIP} answers {:.2} s after the hosts were powered on.\n",
+            "\nThe VIP {VIP} responded {:.2} s after the hosts were powered on.\n",
             up.as_secs_f64()
         ));
         self.show_status(NODES[0])?;
@@ -224,8 +224,8 @@ impl Demo {
 
     /// Creates the fence devices, and the web service if `has_web`.
     fn configure(&self, has_web: bool) -> anyhow::Result<()> {
-        say("Configuring it, as an operator would:");
-        let exe = std::env::current_exe().context("cannot find this program")?;
+        say("Configuring the cluster, as an operator would:");
+        let exe = std::env::current_exe().context("cannot find the current executable")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
         let ip = format!("ip={VIP}");
         let mut commands: Vec<Vec<String>> = Vec::new();
@@ -327,7 +327,7 @@ impl Demo {
                 }
                 _ if begun.elapsed() > PATIENCE => {
                     self.show_status(NODES[2])?;
-                    bail!("the VIP did not answer within {} s", PATIENCE.as_secs());
+                    bail!("the VIP did not respond within {} s", PATIENCE.as_secs());
                 }
                 _ => {}
             }
@@ -385,7 +385,7 @@ impl Demo {
         say(&format!("\nPowering {holder} on again.\n"));
         let on_ms = now_ms();
         self.hosts.power_on(&holder)?;
-        self.wait(&format!("{holder} to be back"), |demo| {
+        self.wait(&format!("{holder} to rejoin"), |demo| {
             demo.client_of(survivor).is_ok_and(|mut c| {
                 matches!(c.ask(&Request::Info), Ok(Response::Info(info))
                     if info.nodes.iter().all(|n| n.2))
@@ -402,7 +402,7 @@ impl Demo {
     /// Prints suggestions, then shows each status change until interrupted.
     fn linger(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
         say("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
-        let exe = std::env::current_exe().context("cannot find this program")?;
+        let exe = std::env::current_exe().context("cannot find the current executable")?;
         let exe = exe.display();
         for (node, words) in [
             (NODES[0], "status --watch"),

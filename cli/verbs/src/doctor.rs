@@ -145,7 +145,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
         found.push(Finding { severity, what, remedy: remedy.to_owned() });
     };
     for reason in &facts.refused {
-        let (what, remedy) = reason.split_once("; ").unwrap_or((reason, "correct that, as root"));
+        let (what, remedy) = reason.split_once("; ").unwrap_or((reason, "fix this as root"));
         add(Severity::Error, what.to_owned(), remedy);
     }
     // The package systole-on-corosync needs Corosync.
@@ -156,7 +156,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     for program in facts.others.iter().filter(|name| !needed(name)) {
         add(
             Severity::Error,
-            format!("{program} is running, which gets in the way of Systole's daemon"),
+            format!("{program} is running and conflicts with Systole's daemon"),
             "stop it, and remove its package or disable its unit",
         );
     }
@@ -166,7 +166,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     if facts.let_in == Some(false) {
         add(
             Severity::Warning,
-            "firewalld's default zone does not let the other nodes in".to_owned(),
+            "firewalld's default zone blocks traffic from the other nodes".to_owned(),
             "run 'firewall-cmd --permanent --add-service=systole' and 'firewall-cmd --reload', with \
              --zone=ZONE if the cluster's network is in another zone",
         );
@@ -175,15 +175,14 @@ fn examine(facts: &Facts) -> Vec<Finding> {
         Some(true) => {}
         Some(false) => add(
             Severity::Warning,
-            "the clock is not synchronized, so that rules with dates and the times in logs differ \
-             between the nodes"
+            "the clock is not synchronized, so date-based rules and log timestamps differ between the nodes"
                 .to_owned(),
             "install chrony, or run 'timedatectl set-ntp true'",
         ),
         None => add(
             Severity::Warning,
-            "the system does not tell whether the clock is synchronized".to_owned(),
-            "make sure that it is",
+            "cannot determine whether the clock is synchronized".to_owned(),
+            "make sure that the clock is synchronized",
         ),
     }
     if let Some(Watchdog { device, exists, no_way_out }) = &facts.watchdog {
@@ -197,7 +196,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
         } else if *no_way_out {
             add(
                 Severity::Warning,
-                format!("the watchdog {device} cannot be disarmed: a stop restarts the host"),
+                format!("the watchdog {device} cannot be disarmed: stopping the daemon reboots the host"),
                 "load its driver with nowayout=0",
             );
         }
@@ -205,8 +204,8 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     if facts.has_external_device && facts.has_only_watchdogs {
         add(
             Severity::Warning,
-            "only watchdogs fence, and they do not for a partition that needs the vote of \
-             corosync-qdevice: the lost node may have it too, so its resources are not recovered"
+            "watchdogs are the only fencing method, and are not used by a partition that needs the vote of \
+             corosync-qdevice: the lost node may also have that vote, so its resources are not recovered"
                 .to_owned(),
             "add a fence device, or let Systole connect to the witness: on its own ring, and without \
              'external: yes' in corosync.conf",
@@ -223,32 +222,33 @@ fn examine(facts: &Facts) -> Vec<Finding> {
             "fence_mpath cannot register this node with the disks: /etc/multipath.conf has no \
              reservation_key"
                 .to_owned(),
-            "add 'reservation_key 0xKEY' to its section defaults, with this node's key from \
+            "add 'reservation_key 0xKEY' to its 'defaults' section, with this node's key from \
              pcmk_host_map, and run 'multipathd reconfigure'",
         );
     }
     for (folder, free) in facts.space.iter().filter(|(_, free)| *free < SPACE_LOW) {
         let severity = if *free < SPACE_MIN { Severity::Error } else { Severity::Warning };
-        add(severity, format!("{folder} has only {free} MiB of free space"), "make room");
+        add(severity, format!("{folder} has only {free} MiB of free space"), "free up disk space");
     }
     if let Some(schema) = &facts.newer_schema {
         add(
             Severity::Error,
-            format!("the CIB has the schema {schema}, which this release does not know"),
-            "install the release that the other nodes have",
+            format!("the CIB uses the schema {schema}, which this release does not support"),
+            "install the same release as on the other nodes",
         );
     }
     for (resource, reason) in &facts.unable {
         add(
             Severity::Warning,
             format!("{resource} cannot run here: {reason}"),
-            "install what is missing. If that is on a shared disk which another node has mounted, all is well",
+            "install the missing files. If they are on a shared disk that another node has mounted, no \
+             action is needed",
         );
     }
     for (device, reason) in &facts.silent {
         add(
             Severity::Error,
-            format!("the fence device {device} does not answer: {reason}"),
+            format!("the fence device {device} does not respond: {reason}"),
             "check its power, its network and its parameters",
         );
     }
@@ -268,13 +268,13 @@ fn link(link: &Link) -> Option<(String, &'static str)> {
     let Link { number, address, ips, is_ours, port, taken } = link;
     let place = format!("ring{number}_addr {address}");
     if ips.is_empty() {
-        return Some((format!("{place} has no address"), "add it to /etc/hosts or to the DNS"));
+        return Some((format!("{place} cannot be resolved"), "add it to /etc/hosts or to the DNS"));
     }
     if ips.iter().all(IpAddr::is_loopback) {
-        let what = format!("{place} means this host only, and not the one that others reach");
+        let what = format!("{place} is a loopback address, which other nodes cannot reach");
         return Some((
             what,
-            "use the address in the cluster's network, or give the name that address in /etc/hosts",
+            "use the address in the cluster's network, or map the name to that address in /etc/hosts",
         ));
     }
     if !is_ours {
@@ -282,7 +282,7 @@ fn link(link: &Link) -> Option<(String, &'static str)> {
         return Some((what, "configure the network, or correct corosync.conf on all nodes"));
     }
     let what = format!("another program uses UDP port {port} of {address}");
-    taken.then_some((what, "end it ('ss -lunp' shows it), or set another `mcastport`"))
+    taken.then_some((what, "stop that program ('ss -lunp' shows it), or set another `mcastport`"))
 }
 
 /// Returns the problem with a disk's paths, if any, and the remedy.
@@ -290,14 +290,14 @@ fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<(String
     let disk = disk.display();
     if paths == 0 && !has_multipathd {
         return Some((
-            format!("multipathd is not running: a path to {disk} that has failed stays unused"),
+            format!("multipathd is not running: a failed path to {disk} will not be restored"),
             "run 'systemctl enable --now multipathd'",
         ));
     }
     let remedy = match has_multipathd {
         true => {
-            "name the device in /dev/mapper that 'multipath -ll' shows instead. If it shows none, run \
-             'multipath -a' for the disk, then 'multipath -r', and look at the section blacklist of \
+            "use the /dev/mapper device that 'multipath -ll' shows instead. If it shows none, run \
+             'multipath -a' for the disk, then 'multipath -r', and check the 'blacklist' section of \
              /etc/multipath.conf"
         }
         false => {
@@ -306,7 +306,8 @@ fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<(String
         }
     };
     let what = format!(
-        "{disk} is only one of {paths} paths to its disk: if it fails, fencing loses the disk"
+        "{disk} is only one of {paths} paths to its disk: if this path fails, fencing loses access to the \
+         disk"
     );
     (paths > 1).then_some((what, remedy))
 }

@@ -76,7 +76,7 @@ pub(crate) fn confirmed(
         outln!("{result}");
     } else {
         outln!(
-            "The drill has passed: {node} was fenced after {fenced:.1} s and was back {back:.1} s later"
+            "The drill passed: {node} was fenced after {fenced:.1} s and rejoined {back:.1} s later"
         );
     }
     Ok(())
@@ -87,5 +87,5 @@ fn is_confirmed(session: &Session, node: &str) -> anyhow::Result<bool> {
         !session.json && std::io::stdin().is_terminal(),
         "not a terminal: use --yes to fence {node} without confirmation"
     );
-    agrees(&format!("Move all resources away from {node}, and restart it by fencing?"))
+    agrees(&format!("Move all resources off {node} and restart it by fencing?"))
 }

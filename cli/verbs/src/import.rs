@@ -39,8 +39,8 @@ use found::Found;
 /// already up to date, 10 changes pending (dry run), 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Compose file, the output of 'crm configure show' or 'pcs config', or a script with commands of 'pcs' or
-    /// 'crm configure'; `-` for standard input
+    /// A Compose file, the output of 'crm configure show' or 'pcs config', or a script with 'pcs' or
+    /// 'crm configure' commands; `-` for standard input
     file: PathBuf,
     /// Input format (default: detected from the content)
     #[arg(long, value_enum)]
@@ -117,7 +117,7 @@ fn read(args: &Args, mut found: Found) -> anyhow::Result<Found> {
     let repaired = pasted::repaired(&text, crmsh::is_statement, &mut repairs);
     let format = args.format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
         format!(
-            "{shown} is neither a Compose file nor one of crm or pcs; say with --format what it is"
+            "{shown} is not a Compose, crm or pcs file; specify its format with --format"
         )
     })?;
     if matches!(format, Format::Crm | Format::Pcs) {

@@ -213,11 +213,11 @@ enum Noun {
     Apply(apply::Args),
     /// Confirm a change made with --confirm-within
     Confirm,
-    /// Import resources from a Compose file, or from a configuration of crm or pcs
+    /// Import resources from a Compose file, or from a crm or pcs configuration
     Import(import::Args),
     /// Show configuration changes and their effects; undo them
     History(history::Args),
-    /// Compare what a running Pacemaker does with what Systole would do
+    /// Compare a running Pacemaker's scheduling decisions with Systole's
     ///
     /// Runs both schedulers on the inputs that Pacemaker has saved, and lists each action that appears in
     /// only one plan. Nothing is changed. Pacemaker saves its inputs on the DC, so run this command there.
@@ -253,7 +253,7 @@ enum Noun {
     Cib(cib::Verb),
     /// Show the configuration as text, and add to it
     ///
-    /// An entry is a kind and its words; indented lines continue it. Such as:
+    /// An entry is a type followed by its arguments; indented lines continue it. Examples:
     ///
     /// primitive vip ocf:systole:vip ip=10.0.0.1 op monitor interval=2s meta migration-threshold=3
     ///
@@ -357,7 +357,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
         }
     };
     if cli.json && cli.noun.has_no_data() {
-        let reason = "this command has no results that could be JSON: leave out --json";
+        let reason = "this command has no JSON output: omit --json";
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
     let result = match cli.noun {
@@ -541,7 +541,7 @@ pub fn tell_key(file: &Path, made: Result<(), String>, json: bool) -> i32 {
         return fail(&reason, crm_api::exit::ERROR, json);
     }
     let file = file.display().to_string();
-    let text = format!("wrote {file}: copy it to the same place on every node");
+    let text = format!("wrote {file}: copy it to the same path on every node");
     print_done(json, "created", &[&file], &text);
     cli_tools::print::exit_status(crm_api::exit::OK)
 }

@@ -37,7 +37,7 @@ pub(crate) fn show(cli: Command, name: &str) -> anyhow::Result<()> {
     let pages = pages(cli)?;
     let page = pages.iter().find(|page| page.name == name).with_context(|| {
         let names: Vec<&str> = pages.iter().map(|page| &*page.name).collect();
-        format!("there is no manual page '{name}'; there are {}", names.join(", "))
+        format!("there is no manual page '{name}'; available: {}", names.join(", "))
     })?;
     out!("{}", String::from_utf8_lossy(&page.text));
     Ok(())
@@ -59,7 +59,7 @@ pub(crate) fn completion(cli: Command, program: &str, shell: Shell) -> anyhow::R
     let mut command = match program {
         PROGRAM => cli,
         _ => command_of(tool.with_context(|| {
-            format!("there is no tool '{program}'; 'systole --tool-names' lists all")
+            format!("there is no tool '{program}'; 'systole --tool-names' lists all tools")
         })?),
     };
     let mut script = Vec::new();
@@ -80,7 +80,7 @@ fn pages(cli: Command) -> anyhow::Result<Vec<Page>> {
     for tool in TABLE {
         pages.push(of_command(command_of(tool))?);
     }
-    for (agent, metadata) in built_in().context("cannot run this program")? {
+    for (agent, metadata) in built_in().context("cannot run the current executable")? {
         pages.push(of_agent(&agent, &described(&agent, &metadata)?));
     }
     pages.extend(FORMATS.iter().map(of_format));
@@ -206,7 +206,7 @@ const FORMATS: [Format; 3] = [
             "The file /etc/corosync/corosync.conf is the same on all nodes. A section is NAME { … }, \
              and contains lines KEY: VALUE and further sections. Lines that begin with # are comments.",
             "'systole cluster setup' writes the file, 'systole cluster config validate' checks it, and \
-             'systole cluster reload' has a running cluster adopt it.",
+             'systole cluster reload' applies it to a running cluster.",
         ],
         has: |area| area == CONF,
     },
@@ -225,8 +225,9 @@ const FORMATS: [Format; 3] = [
         section: MORE,
         about: "options in the cluster information base (CIB)",
         description: &[
-            "Options of the cluster, of its resources, operations, fence devices and alerts. 'systole \
-             property set' changes cluster options, and 'systole resource update' those of resources.",
+            "Options of the cluster and its resources, operations, fence devices and alerts. 'systole \
+             property set' changes cluster options, and 'systole resource update' changes resource \
+             options.",
         ],
         has: |area| area != CONF && area != ENVIRONMENT,
     },

@@ -24,7 +24,7 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
     lines(&ring).iter().for_each(|line| outln!("{line}"));
     let latest = &absences[absences.len().saturating_sub(ABSENCES)..];
     if !latest.is_empty() {
-        outln!("Nodes that have left, the latest last:");
+        outln!("Nodes that have left, most recent last:");
     }
     for away in latest {
         let patience = away.patience().map_or_else(String::new, |text| format!("; {text}"));
@@ -35,7 +35,7 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
 
 fn lines(ring: &Membership) -> Vec<String> {
     let rotation = ring.health.rotation_us.map_or_else(String::new, |us| {
-        format!("; the token rotates in {} while there is work", millis(us))
+        format!("; token rotation time {} when active", millis(us))
     });
     let mut lines = vec![
         format!("Ring {} has {} members{rotation}", ring.ring, ring.members.len()),
@@ -54,11 +54,10 @@ fn lines(ring: &Membership) -> Vec<String> {
             (true, "heard") => "member".to_owned(),
             (true, state) => format!("member, {state} for {}", seconds(peer.for_ms)),
             (false, "never heard") => {
-                "not a member, never heard since this node started".to_owned()
+                "not a member, not seen since this node started".to_owned()
             }
             (false, "incompatible") => {
-                "NOT a member: its release does not work with the one on this node; the log has the \
-                 versions"
+                "NOT a member: its release is incompatible with this node's; see the log for the versions"
                     .to_owned()
             }
             (false, state) => format!("not a member, {state} for {}", seconds(peer.for_ms)),
@@ -68,7 +67,7 @@ fn lines(ring: &Membership) -> Vec<String> {
         lines.extend(peer.links.iter().map(link));
     }
     lines.push(format!(
-        "Sent again since the start: {} tokens, {} messages",
+        "Retransmitted since startup: {} tokens, {} messages",
         ring.health.resent_tokens, ring.health.resent_messages
     ));
     lines
@@ -78,25 +77,25 @@ fn quorum(ring: &Membership) -> String {
     let (present, needed, all) = (ring.total_votes, ring.quorum, ring.expected_votes);
     let flags = ring.flags.join(", ");
     match ring.quorate {
-        true => format!("It has quorum: {present} of {all} votes, {needed} needed ({flags})"),
+        true => format!("The partition has quorum: {present} of {all} votes, {needed} needed ({flags})"),
         false if present >= needed => {
-            format!("It has NO quorum although {present} of {all} votes are present ({flags})")
+            format!("The partition has NO quorum although {present} of {all} votes are present ({flags})")
         }
-        false => format!("It has NO quorum: {present} of {all} votes, {needed} needed"),
+        false => format!("The partition has NO quorum: {present} of {all} votes, {needed} needed"),
     }
 }
 
 fn link(link: &LinkHealth) -> String {
     let quality = match (link.up, link.latency_us) {
-        (false, _) => "does NOT work".to_owned(),
-        (true, None) => "works".to_owned(),
+        (false, _) => "DOWN".to_owned(),
+        (true, None) => "up".to_owned(),
         (true, Some(us)) => {
             let lost = f64::from(link.lost_per_mille) / 10.0;
             let mtu = link.mtu.map_or_else(String::new, |mtu| format!(", MTU {mtu}"));
-            format!("works, {} there and back, {lost:.1} % lost{mtu}", millis(us))
+            format!("up, {} round trip, {lost:.1} % loss{mtu}", millis(us))
         }
     };
-    let spare = if link.up && !link.used { ", in reserve" } else { "" };
+    let spare = if link.up && !link.used { ", backup" } else { "" };
     format!("        link {} ({}): {quality}{spare}", link.link, link.address)
 }
 

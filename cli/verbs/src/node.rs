@@ -186,7 +186,7 @@ fn wait_until_empty(session: &mut Session, node: &str) -> anyhow::Result<()> {
     let left = (!left.is_empty()).then(|| format!("{node} is not empty: {}", left.join(", ")));
     match (waited, left) {
         (Ok(_), None) => Ok(()),
-        (Ok(_), Some(left)) => bail!("{left}; the cluster has nothing left to do about it"),
+        (Ok(_), Some(left)) => bail!("{left}; the cluster has no further actions planned"),
         (Err(error), None) => Err(error),
         (Err(error), Some(left)) => Err(error.context(left)),
     }

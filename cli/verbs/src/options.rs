@@ -64,7 +64,7 @@ pub(crate) fn added(command: Command) -> Command {
         .num_args(0..=1)
         .require_equals(true)
         .default_missing_value(PATIENCE)
-        .help("Wait until the cluster has carried out the change");
+        .help("Wait until the cluster has applied the change");
     NOUNS.iter().fold(command, |command, (noun, changes)| {
         let more = [&dry_run, &wait].into_iter().filter(|_| *changes);
         let args: Vec<Arg> = [&file].into_iter().chain(more).cloned().collect();

@@ -10,21 +10,21 @@ pub(crate) const UNSAFE: i32 = cli_tools::exit::UNSAFE;
 /// Descriptions of the exit statuses. The manual has the same list.
 pub(crate) const STATUSES: [(i32, &str); 16] = [
     (0, "done, or nothing to do"),
-    (1, "failed for the reason that is printed"),
-    (4, "the user is not allowed to do that"),
+    (1, "failure; see the error message"),
+    (4, "permission denied"),
     (OUTSTANDING, "a dry run found changes to make"),
-    (DECLINED, "declined when asked for confirmation"),
+    (DECLINED, "declined at the confirmation prompt"),
     (64, "the command line is invalid"),
     (65, "a file cannot be read"),
     (78, "the configuration would be invalid, and was not changed"),
-    (102, "no daemon answers, or a file cannot do what needs a cluster"),
-    (103, "somebody else has changed the configuration in the meantime"),
+    (102, "the daemon does not respond, or the command needs a cluster instead of a file"),
+    (103, "the configuration was changed concurrently"),
     (105, "there is no resource, node or other object with this name"),
     (106, "this partition has no quorum"),
-    (UNSAFE, "refused because it would fail or do harm; --force does it anyway"),
-    (108, "there is one with this name already"),
-    (124, "the time limit was reached"),
-    (190, "in order, with reservations (doctor, stonith audit, stonith drill, verify --faults)"),
+    (UNSAFE, "refused as unsafe or likely to fail; use --force to override"),
+    (108, "an object with this name already exists"),
+    (124, "timed out"),
+    (190, "success with warnings (doctor, stonith audit, stonith drill, verify --faults)"),
 ];
 
 /// Formats the list for the help text.

@@ -78,7 +78,7 @@ impl Preview {
     pub(crate) fn print(&self) {
         out!("{}", paragraphs(&self.changes, &self.effects, &self.warnings));
         if !self.left_alone.is_empty() {
-            outln!("Left alone, because resource agents own it (see --reset-agent-state):");
+            outln!("Left unchanged because resource agents own it (see --reset-agent-state):");
             self.left_alone.iter().for_each(|line| outln!("  {line}"));
         }
     }

@@ -67,8 +67,8 @@ fn the_schema_has_the_results_of_every_verb() {
         defined.iter().chain(QUIET).filter(|n| !is_type(n) && !is_verb(n)).collect();
     assert!(
         unknown.is_empty() && gone.is_empty(),
-        "say in manual/src/schema.json what these verbs print, or add them here: {unknown:?}; there are no \
-         such verbs: {gone:?}"
+        "describe the output of these verbs in manual/src/schema.json, or add them here: {unknown:?}; \
+         there are no such verbs: {gone:?}"
     );
 }
 

@@ -31,19 +31,19 @@ pub(crate) struct Create {
     /// Parameters NAME=VALUE …, then any number of `op ACTION NAME=VALUE …` and
     /// `meta NAME=VALUE …`. Clone options such as `clone-max` or `notify` go to the new clone
     words: Vec<String>,
-    /// Run it on every node (or on `clone-max` of them)
+    /// Run the resource on every node (or on `clone-max` of them)
     #[arg(long)]
     clone: bool,
-    /// Run it on every node and promote one instance
+    /// Run the resource on every node and promote one instance
     #[arg(long, conflicts_with = "clone")]
     promotable: bool,
-    /// Append it to this group, which is created if it does not exist
+    /// Append the resource to this group, which is created if it does not exist
     #[arg(long, conflicts_with_all = ["clone", "promotable"])]
     group: Option<String>,
-    /// Run it in each container of this bundle
+    /// Run the resource in each container of this bundle
     #[arg(long, conflicts_with_all = ["clone", "promotable", "group"])]
     bundle: Option<String>,
-    /// Create it without starting it
+    /// Create the resource without starting it
     #[arg(long)]
     disabled: bool,
 }
@@ -63,7 +63,7 @@ pub(crate) enum Verb {
     /// List the agents installed on this node
     Agents {
         /// Only agents of this class (ocf, stonith, systemd, lsb, service) or provider
-        /// (ocf:PROVIDER); by default, all of classes ocf and stonith
+        /// (ocf:PROVIDER); by default, all ocf and stonith agents
         spec: Option<String>,
     },
     /// Describe an agent, its parameters and its operations
@@ -111,7 +111,7 @@ pub(crate) enum Verb {
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// Stop managing resources: leave them as they are, even if they fail
+    /// Stop managing resources: the cluster takes no action on them, even if they fail
     Unmanage {
         /// Resource names
         #[arg(required = true)]
@@ -254,7 +254,7 @@ pub(crate) enum Verb {
         /// The resource
         id: String,
     },
-    /// Show or set defaults of meta-attributes (an empty value removes one)
+    /// Show or set meta-attribute defaults (an empty value removes one)
     Defaults {
         /// NAME=VALUE
         pairs: Vec<String>,
@@ -319,7 +319,7 @@ pub(crate) enum Op {
         /// The operation's interval, if there are several for this action
         interval: Option<String>,
     },
-    /// Show or set defaults of operations (an empty value removes one)
+    /// Show or set operation defaults (an empty value removes one)
     Defaults {
         /// NAME=VALUE
         pairs: Vec<String>,
@@ -382,7 +382,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let who = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
             let who = who.map_or_else(|| "somebody".to_owned(), |user| user.name);
             hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
-            tell!(session.json, "Planned changes do not interrupt {id} until {}.", end.text(true));
+            tell!(session.json, "{id} is protected from planned interruptions until {}.", end.text(true));
             Ok(())
         }
         Verb::Release { id } => hold::end(session, &id),
@@ -516,7 +516,7 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
         if let Some(other) = above.filter(|rsc| is_stopped(rsc)).last() {
             let other = &other.def.id;
             session.warn(&format!(
-                "{id} stays stopped, as {other} is disabled: see 'systole resource enable {other}'"
+                "{id} stays stopped because {other} is disabled: see 'systole resource enable {other}'"
             ));
         }
     }

@@ -113,11 +113,11 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
     };
     ensure!(
         !disks.is_empty(),
-        "no disk is given: name one with -d, or set SBD_DEVICE in /etc/default/sbd"
+        "no disk specified: use -d, or set SBD_DEVICE in /etc/default/sbd"
     );
     ensure!(
         disks.len() <= DISKS_MAX,
-        "{} disks are given, but at most {DISKS_MAX} can be used",
+        "{} disks were specified, but at most {DISKS_MAX} can be used",
         disks.len()
     );
     let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
@@ -142,14 +142,14 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
             })?;
             let node = if node == "LOCAL" { local.clone() } else { node };
             let (outcome, text) = match send(&disks, &node, known, &local)? {
-                Delivery::Written => ("written", format!("{message} is written for {node}")),
+                Delivery::Written => ("written", format!("wrote {message} for {node}")),
                 Delivery::Waited => (
                     "waited",
                     format!(
-                        "{message} is written, and the time in which {node} has to obey is over"
+                        "wrote {message}, and the msgwait timeout for {node} has elapsed"
                     ),
                 ),
-                Delivery::Confirmed => ("obeyed", format!("{node} has obeyed: {message}")),
+                Delivery::Confirmed => ("obeyed", format!("{node} acted on the message: {message}")),
             };
             print_done(json, outcome, &[&node], &text);
             Ok(())

@@ -80,14 +80,14 @@ impl Session {
             }
         };
         if options.wait.is_some() && !cluster.is_live() {
-            let reason = "--wait needs a running cluster: nothing follows from a change of a file";
+            let reason = "--wait needs a running cluster: changing a file triggers no actions";
             return Err(refusal(exit::USAGE, reason));
         }
         if options.dry_run {
-            cluster.freeze("this cannot be previewed, and nothing was done; leave out --dry-run");
+            cluster.freeze("this command cannot be previewed, and nothing was done; omit --dry-run");
         } else if path.as_deref() == Some(Path::new("-")) {
             cluster
-                .freeze("the standard input can only be read: save the CIB in a file to change it");
+                .freeze("standard input is read-only: save the CIB in a file to change it");
         }
         let Options { json, force, dry_run, wait, .. } = *options;
         // Needed to distinguish the effects of a change from the prior state.
@@ -159,7 +159,7 @@ impl Session {
     /// Rejects a dry run of a command that cannot be previewed.
     pub(crate) fn must_not_preview(&self) -> anyhow::Result<()> {
         match self.dry_run {
-            true => Err(refusal(exit::USAGE, "this cannot be previewed: leave out --dry-run")),
+            true => Err(refusal(exit::USAGE, "this command cannot be previewed: omit --dry-run")),
             false => Ok(()),
         }
     }
@@ -195,8 +195,8 @@ impl Session {
             return Consent::Forced;
         }
         let tell: fn(&str) = match self.json {
-            true => |reasons: &str| tell!(true, "waiting: {reasons}; --force does it anyway"),
-            false => |reasons: &str| complain!("waiting: {reasons}; --force does it anyway"),
+            true => |reasons: &str| tell!(true, "waiting: {reasons}; use --force to override"),
+            false => |reasons: &str| complain!("waiting: {reasons}; use --force to override"),
         };
         Consent::Awaited { patience, tell }
     }

@@ -14,7 +14,7 @@ pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
     let settings = named(name);
     ensure!(
         !settings.is_empty(),
-        "there is no setting '{}'; 'systole property describe' lists all",
+        "there is no setting '{}'; 'systole property describe' lists all settings",
         name.unwrap_or_default()
     );
     if json {
@@ -55,7 +55,7 @@ fn of_tool(tool: &str, option: &Opt) -> Setting {
         default: None,
         unit: None,
         about: if about.is_empty() {
-            "For older scripts; not in the help of the tool"
+            "Accepted for older scripts; not shown in the tool's help"
         } else {
             about
         },
@@ -74,12 +74,12 @@ fn list(settings: &[Setting]) -> String {
             lines.push(format!("  {:<34} {}{mark}", setting.name, setting.about));
         }
     }
-    format!("{}\n\nIn all: {}\n", lines.join("\n"), counts(settings))
+    format!("{}\n\nTotal: {}\n", lines.join("\n"), counts(settings))
 }
 
 fn counts(settings: &[Setting]) -> String {
     let idle = settings.iter().filter(|setting| setting.idle.is_some()).count();
-    format!("{} in force, {idle} without effect", settings.len() - idle)
+    format!("{} in effect, {idle} without effect", settings.len() - idle)
 }
 
 fn details(setting: &Setting) -> String {
@@ -92,7 +92,7 @@ fn details(setting: &Setting) -> String {
     lines.push(format!("Type: {}{choices}", setting.kind));
     lines.extend(setting.unit.map(|unit| format!("Unit: {unit}")));
     lines.push(format!("Default: {}", setting.default.unwrap_or("none")));
-    lines.extend(setting.read_by.map(|part| format!("In force: read by the {part}")));
+    lines.extend(setting.read_by.map(|part| format!("In effect: read by the {part}")));
     lines.extend(setting.idle.map(|why| format!("Without effect: {why}")));
     format!("{}\n\n", lines.join("\n  "))
 }

@@ -34,7 +34,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
         return show(session);
     }
     if !session.is_live() {
-        let reason = "--watch needs a running cluster: the CIB in a file has no events";
+        let reason = "--watch needs a running cluster: a CIB file produces no events";
         return Err(refusal(exit::USAGE, reason));
     }
     let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();

@@ -76,7 +76,7 @@ pub(crate) enum Verb {
         #[arg(long)]
         clear: bool,
     },
-    /// Show whether the fence devices of each node work, as the other nodes have verified
+    /// Show whether the fence devices of each node work, as verified by the other nodes
     Readiness,
     /// Audit the configuration: check that every node can be fenced by every other node, despite other
     /// failures
@@ -87,7 +87,7 @@ pub(crate) enum Verb {
 
 #[derive(Subcommand)]
 pub(crate) enum Level {
-    /// Add a level; all of its devices have to succeed
+    /// Add a level; all of its devices must succeed
     Add {
         /// The node
         node: String,
@@ -149,7 +149,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Delete { ids } => session.change_as(&|cib| {
             edit::each(cib, &ids, |cib, id| {
-                let remedy = format!("'systole resource delete {id}' deletes it");
+                let remedy = format!("delete it with 'systole resource delete {id}'");
                 ensure!(is_device(cib, find(cib, id)?), "{id} is not a fence device: {remedy}");
                 resource::delete(cib, id)
             })
@@ -159,7 +159,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::List { node } => {
             let Response::Devices(ids) = session.ask(Request::FencingDevices { target: node })?
             else {
-                bail!("an unexpected answer");
+                bail!("unexpected response from the daemon");
             };
             print_list(session.json, &ids, Clone::clone);
             Ok(())
@@ -192,8 +192,8 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let all = session.readiness()?;
             if all.is_empty() && !session.json {
                 outln!(
-                    "Nothing is verified: there is no fence device or only one node, or \
-                     fencing-enabled or fencing-verify-interval switches verification off."
+                    "Nothing is verified: there is no fence device or only one node, or fencing-enabled or \
+                     fencing-verify-interval disables verification."
                 );
             }
             print_list(session.json, &all, |readiness| {

@@ -52,8 +52,9 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         Verb::Delete { ticket } => ("--cleanup", ticket),
     };
     let danger = match verb {
-        Verb::Grant { .. } => "another site may have it, which cannot be seen from here",
-        Verb::Revoke { .. } => "this site stops, demotes or fences what depends on it",
+        Verb::Grant { .. } => "another site may hold the ticket, which this cluster cannot check",
+        Verb::Revoke { .. } => "this site will stop, demote or fence the resources that depend on the \
+            ticket",
         _ => "",
     };
     if !danger.is_empty() && !session.force {

@@ -52,7 +52,7 @@ pub(crate) fn start(options: &Options, name: &str, words: &[&str]) -> anyhow::Re
         command.arg("--output-as=xml").stdin(Stdio::inherit()).stderr(Stdio::inherit());
         let done = command.output().with_context(failed)?;
         let text = String::from_utf8_lossy(&done.stdout);
-        let doc = Doc::parse(&text).with_context(|| format!("{name} has not printed XML"))?;
+        let doc = Doc::parse(&text).with_context(|| format!("{name} did not print XML"))?;
         if done.status.success() {
             print_json(&as_json(doc.root()));
         }
@@ -66,6 +66,6 @@ pub(crate) fn start(options: &Options, name: &str, words: &[&str]) -> anyhow::Re
     if status.success() {
         return Ok(());
     }
-    let reason = if said.is_empty() { format!("{name} has failed") } else { said };
+    let reason = if said.is_empty() { format!("{name} failed") } else { said };
     Err(refusal(status.code().unwrap_or(1), reason))
 }

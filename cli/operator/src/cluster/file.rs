@@ -8,7 +8,7 @@ use membership_base::NodeId;
 
 /// The error for requests that need a running cluster.
 pub(super) fn no_cluster() -> Error {
-    let reason = "this needs a running cluster, and not a CIB in a file (--file, CIB_file)";
+    let reason = "this command needs a running cluster, not a CIB file (--file, CIB_file)";
     Error::Failed { code: exit::DISCONNECT, reason: reason.to_owned() }
 }
 

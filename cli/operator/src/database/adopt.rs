@@ -86,11 +86,11 @@ pub(super) fn source<'a>(surveys: &'a Surveys, local: &str) -> Result<&'a str, S
     // The members' own copies of the record decide among data that this agent has managed.
     match (with(&|survey| survey.is_managed).first(), &primaries[..]) {
         (Some(node), _) | (None, [node]) => Ok(node),
-        (None, []) => Err("no node has the data of a primary in that directory".to_owned()),
+        (None, []) => Err("no node has a primary's data in that directory".to_owned()),
         (None, all) => match all.iter().find(|node| **node == local) {
             Some(node) if !all.iter().all(is_same) => Ok(node),
             _ => Err(format!(
-                "{} each have the data of a primary: start the one that is current, and stop the others",
+                "{} each have a primary's data: start the up-to-date server and stop the others",
                 all.join(" and ")
             )),
         },

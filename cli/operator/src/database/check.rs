@@ -46,7 +46,7 @@ pub(super) fn survey(
     }
     tell(cluster, Change::Delete)?;
     let error =
-        Some("it does not answer: upgrade Systole there, and restart its daemon".to_owned());
+        Some("the node does not respond: upgrade Systole on it and restart the daemon".to_owned());
     for node in nodes {
         surveys
             .entry(node.clone())
@@ -71,7 +71,7 @@ pub(super) fn fencing(
         if state == Some(Ready::No) || (state.is_none() && devices == Response::Devices(Vec::new()))
         {
             problems.push(format!(
-                "{node}: it cannot be fenced; see 'systole stonith readiness', or use --force"
+                "{node}: the node cannot be fenced; see 'systole stonith readiness', or use --force"
             ));
         }
     }
@@ -95,7 +95,8 @@ pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) ->
         let all: Vec<String> =
             works().map(|(node, survey)| format!("{} on {node}", survey.version)).collect();
         problems.push(format!(
-            "the versions of PostgreSQL differ ({}): install the same one everywhere, and choose it with version=NUMBER",
+            "the versions of PostgreSQL differ ({}): install the same version on all nodes and select it \
+             with version=NUMBER",
             all.join(", ")
         ));
     }
@@ -109,7 +110,7 @@ pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) ->
             }
             _ if *free_bytes < needed => {
                 format!(
-                    "{data_dir} needs {} MiB, and {} MiB are free",
+                    "{data_dir} needs {} MiB, but only {} MiB are free",
                     needed >> 20,
                     free_bytes >> 20
                 )
@@ -117,12 +118,12 @@ pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) ->
             _ if survey.is_empty => continue,
             Some(source) if source.system == survey.system => continue,
             Some(_) => format!(
-                "{data_dir} has other data: move it away, or leave the node out with --nodes"
+                "{data_dir} contains other data: move it elsewhere, or exclude the node with --nodes"
             ),
             None if survey.system.is_some() => format!(
-                "{data_dir} has a database: take it over with --adopt {data_dir}, or move it away"
+                "{data_dir} contains a database: adopt it with --adopt {data_dir}, or move it elsewhere"
             ),
-            None => format!("{data_dir} is not empty: move it away, or set data_dir=PATH"),
+            None => format!("{data_dir} is not empty: move it elsewhere, or set data_dir=PATH"),
         };
         problems.push(format!("{node}: {problem}"));
     }

@@ -144,13 +144,13 @@ pub fn create(
         if cluster.ask_if_allowed(Request::KeepSecret(Change { place, value }))?.is_none() {
             password = &generated;
             created.warnings.push(format!(
-                "only root can keep secrets, so the password for replication is in the CIB: run 'systole secret \
-                 stash {id} password' as root"
+                "only root can store secrets, so the replication password is in the CIB: run 'systole \
+                 secret stash {id} password' as root"
             ));
         }
     }
     if let Some(Former { top, .. }) = &former {
-        tell(&format!("Stopping {top}, which has managed the server so far"));
+        tell(&format!("Stopping {top}, which currently manages the server"));
         let stop =
             resource::set(&cib, top, "meta_attributes", &["target-role=Stopped".to_owned()])?;
         stop.into_iter().try_for_each(|operation| {
@@ -159,7 +159,7 @@ pub fn create(
         let stopped = settle::settle(cluster, STOP_TIME, |_| {})?;
         if view_of(stopped).resources.iter().any(|rsc| *rsc.id == **top && rsc.partly_active) {
             bail!(
-                "{top} has not stopped, and nothing else was changed: see 'systole status', and enable it again"
+                "{top} did not stop, and nothing else was changed: see 'systole status', then re-enable it"
             );
         }
     }
@@ -215,7 +215,7 @@ fn check_nodes(
     let offline = nodes.iter().filter(|node| !online.contains(node));
     problems.extend(
         offline
-            .map(|node| format!("{node}: it is offline; start it, or leave it out with --nodes")),
+            .map(|node| format!("{node}: the node is offline; start it, or exclude it with --nodes")),
     );
 
     let view = view_of(cib.clone());
@@ -223,10 +223,10 @@ fn check_nodes(
         view.nodes.iter().any(|n| *n.name == ***node && !n.standby && !n.maintenance)
     };
     let first = online.iter().filter(can_run).min_by_key(|node| **node != info.name).cloned();
-    let first = first.ok_or_else(|| "all of its nodes are in standby or maintenance".to_owned());
+    let first = first.ok_or_else(|| "all of the database's nodes are in standby or maintenance".to_owned());
     let primary = match get(params, "initial_primary") {
         Some(node) if !online.iter().any(|known| known == node) => {
-            Err(format!("initial_primary={node} is not one of its nodes"))
+            Err(format!("initial_primary={node} is not one of the database's nodes"))
         }
         Some(node) => Ok(node.to_owned()),
         None if new.adopt.is_some() => adopt::source(&surveys, &info.name).map(str::to_owned),
@@ -263,7 +263,7 @@ fn check_nodes(
     default(params, "durability", Durability::default_for(nodes.len()).name());
     let is_moved = given.is_none() && port != PORT;
     let warnings =
-        is_moved.then(|| format!("another server has port {PORT}, so the database uses {port}"));
+        is_moved.then(|| format!("another server uses port {PORT}, so the database uses {port}"));
     Ok(Created { port, version, primary, nodes, warnings: Vec::from_iter(warnings) })
 }
 
@@ -271,7 +271,7 @@ fn random_password() -> anyhow::Result<String> {
     let mut bytes = [0; 24];
     File::open("/dev/urandom")
         .and_then(|mut source| source.read_exact(&mut bytes))
-        .context("cannot make a password")?;
+        .context("cannot generate a password")?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 

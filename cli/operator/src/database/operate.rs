@@ -118,7 +118,7 @@ pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Optio
     };
     let end = report
         .position
-        .map_or_else(|| "its last one".to_owned(), |position| format!("WAL position {position}"));
+        .map_or_else(|| "the last local commit".to_owned(), |position| format!("WAL position {position}"));
     Ok(Some(format!(
         "Commits after {end} on {node} may be lost: {why}. If {} returns with such commits, they are discarded, and \
          their WAL is saved in its directory 'diverged'.",
@@ -148,7 +148,7 @@ pub fn rebuild(cluster: &mut Cluster, id: &str, node: &str, tell: Tell<'_>) -> a
         )));
     }
     ask_member(cluster, id, node, Request::Rebuild)?;
-    wait(cluster, id, ("the copy has not begun", BEGIN_TIME), |snapshot| {
+    wait(cluster, id, ("the copy did not start", BEGIN_TIME), |snapshot| {
         let report = snapshot.report(node)?;
         Ok(report.state == State::Copying || ![0, started].contains(&report.details.started_ms))
     })?;

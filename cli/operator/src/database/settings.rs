@@ -75,7 +75,7 @@ pub fn set(
     });
     if let Err(error) = applied {
         write(cluster, id, &restored, agents)?;
-        return Err(refusal(exit::CONFIG, format!("the former settings are restored: {error}")));
+        return Err(refusal(exit::CONFIG, format!("the previous settings were restored: {error}")));
     }
     if restarts { restart_primary(cluster, id, tell) } else { Ok(()) }
 }
@@ -156,7 +156,7 @@ fn restart(
         let is_ready = report.state == before.state && (report.state != State::Streaming || counts);
         Ok(is_ready && report.details.started_ms != before.details.started_ms)
     };
-    wait(cluster, id, (&format!("{node} has not restarted"), RESTART_TIME), is_back).map(drop)
+    wait(cluster, id, (&format!("{node} did not restart"), RESTART_TIME), is_back).map(drop)
 }
 
 /// A standby keeps a limit such as `max_connections` at the primary's value. So a switchover can raise it, but only a
@@ -184,7 +184,7 @@ fn restart_primary(cluster: &mut Cluster, id: &str, tell: Tell<'_>) -> anyhow::R
             .get(node)
             .is_some_and(|r| matches!(r.state, State::Primary | State::Streaming))
     };
-    wait(cluster, id, ("the standbys have not caught up", RESTART_TIME), |now| {
+    wait(cluster, id, ("the standbys did not catch up", RESTART_TIME), |now| {
         let has_it = |report: &Report| {
             report.position >= end && matches!(report.state, State::Primary | State::Streaming)
         };

@@ -169,13 +169,14 @@ fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
             format!("The database is stopped. Its last primary was {}.", record.primary)
         }
         (None, Err(obstacle)) => format!(
-            "There is no primary: {obstacle}. Bring that node back, or see 'systole database promote {id} --node NODE'."
+            "There is no primary: {obstacle}. Restore that node, or see 'systole database promote {id} \
+             --node NODE'."
         ),
         (None, Ok(_)) if candidates.is_empty() => {
             "There is no primary, and no node can be promoted yet.".to_owned()
         }
         (None, Ok(_)) => format!(
-            "There is no primary. {names} can be promoted; see 'systole explain {id}' if that lasts."
+            "There is no primary. {names} can be promoted; see 'systole explain {id}' if this persists."
         ),
     };
     (false, text)

@@ -99,7 +99,7 @@ fn close(doc: &mut Doc, open: impl Iterator<Item = Open>) -> anyhow::Result<()> 
             rule::parse(doc, at.node, &at.expression)?;
         }
         if at.shape.element == "op" {
-            ensure!(at.first > 0, "'op' has to be followed by an action, such as monitor");
+            ensure!(at.first > 0, "'op' must be followed by an action, such as monitor");
         }
     }
     Ok(())
@@ -186,7 +186,7 @@ fn similar(shape: &Shape, name: &str) -> String {
 
 fn unknown(shape: &Shape, name: &str) -> String {
     let remedy = match similar(shape, name) {
-        hint if hint.is_empty() => format!("; its options are {}", shape.named.join(", ")),
+        hint if hint.is_empty() => format!("; valid options: {}", shape.named.join(", ")),
         hint => hint,
     };
     format!("'{}' has no option '{name}'{remedy}", shape.word)

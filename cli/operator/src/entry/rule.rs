@@ -20,8 +20,8 @@ use cib_xml::{Doc, Node, NodeId};
 /// Maximum nesting depth of expressions.
 const DEPTH_MAX: u32 = 16;
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
-const USAGE: &str = "a rule is made of conditions such as 'pingd lt 1', 'defined pingd', 'date gt \
-                     2026-12-31' and 'date-spec hours=9-17', joined by 'and' or 'or'";
+const USAGE: &str = "a rule consists of conditions such as 'pingd lt 1', 'defined pingd', 'date gt \
+    2026-12-31' and 'date-spec hours=9-17', joined by 'and' or 'or'";
 
 type Words<'a> = Peekable<Iter<'a, String>>;
 
@@ -49,7 +49,7 @@ fn alternatives(
     words: &mut Words<'_>,
     depth: u32,
 ) -> anyhow::Result<()> {
-    ensure!(depth < DEPTH_MAX, "the parentheses of a rule are nested too deep");
+    ensure!(depth < DEPTH_MAX, "parentheses in the rule are nested too deeply");
     let mut groups = vec![vec![condition(doc, words, depth)?]];
     while let Some(word) = words.next_if(|word| matches!(word.as_str(), "and" | "or")) {
         if word == "or" {
@@ -101,7 +101,7 @@ fn condition(doc: &mut Doc, words: &mut Words<'_>, depth: u32) -> anyhow::Result
             "gt" => Ok(element("date_expression", &[("operation", "gt"), ("start", next()?)])),
             "in_range" => {
                 let start = next()?;
-                ensure!(next()? == "to", "a period is written 'date in_range DATE to DATE'");
+                ensure!(next()? == "to", "a date range must have the form 'date in_range DATE to DATE'");
                 let (range, end) = (("operation", "in_range"), next()?);
                 if end != "duration" {
                     return Ok(element(

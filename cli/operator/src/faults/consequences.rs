@@ -47,7 +47,7 @@ pub(super) fn of(
         }
         Fault::Failure { name, promoted, .. } => {
             let what = if *promoted { "monitor with role=Promoted" } else { "recurring monitor" };
-            let (names, detail) = (vec![name.clone()], format!("it has no {what}"));
+            let (names, detail) = (vec![name.clone()], format!("the resource has no {what}"));
             return Ok(vec![Consequence { outcome: Outcome::Unnoticed, names, detail }]);
         }
     };
@@ -78,7 +78,7 @@ fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
     };
     let blocked = |rsc: &RscView| rsc.blocked;
     for name in such(now, blocked).difference(&such(before, blocked)) {
-        let detail = format!("an operator acts: systole resource cleanup {name}");
+        let detail = format!("an operator intervenes: systole resource cleanup {name}");
         add(Outcome::Blocked, name, detail);
     }
     let ignored = |rsc: &RscView| rsc.failure_ignored;
@@ -108,7 +108,7 @@ fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
         let known = obstacles(&model, time, gone.values().copied());
         let is_other = |name: &str| !fault.nodes().iter().any(|node| node == name);
         let others = now.nodes.iter().any(|node| is_up(node) && is_other(&node.name));
-        let unknown = if others { "no node may run it" } else { "no other node is up" };
+        let unknown = if others { "no node is allowed to run it" } else { "no other node is up" };
         let is_any_up = now.nodes.iter().any(is_up);
         for ((outcome, name), first) in gone {
             let reason = known.get(first).filter(|_| is_any_up).and_then(|o| reason(fault, o));
@@ -157,7 +157,7 @@ fn disturbance(
     } else {
         // A role change may also wait for the clone's instances; that is not a restart.
         let clone = change.awaits.as_ref().filter(|_| change.roles.0 == change.roles.1)?;
-        let detail = format!("on other nodes too, as it depends on all instances of {clone}");
+        let detail = format!("on other nodes too, because of a dependency on all instances of {clone}");
         (Outcome::Restarted, detail)
     };
     // Instance numbers are not stable.

@@ -29,13 +29,13 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
     let (now, until) = (Date::now().time(), end.time());
     ensure!(
         until.seconds - now.seconds <= HOLD_MAX_S,
-        "a resource can be held for a week at most; the hold can be extended later"
+        "a resource can be held for at most one week; the hold can be extended later"
     );
     let view = status::view_of(cib);
     let own: Vec<&RscView> = view.resources.iter().filter(|rsc| *rsc.def.id == *id).collect();
     let mut present = own.iter().flat_map(|rsc| holds(&view, rsc, now));
     if let Some(other) = present.find(|hold| hold.reason != reason) {
-        bail!("{other}: wait until that has ended, or end it with 'systole resource release {id}'");
+        bail!("{other}: wait until the hold expires, or release it with 'systole resource release {id}'");
     }
     let nodes: BTreeSet<usize> = own.iter().flat_map(|rsc| places(&view, rsc)).collect();
     ensure!(!nodes.is_empty(), "{id} is not running, so there is nothing to hold");
@@ -52,7 +52,7 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
     let (model, now) = model_of(cib);
     if let Some(late) = too_late(&model, now).iter().find(|hold| hold.resource == id) {
         self::end(cluster, id)?;
-        bail!("{id} cannot be held: it is being stopped or moved on {} already", late.node);
+        bail!("{id} cannot be held: it is already being stopped or moved on {}", late.node);
     }
     Ok(())
 }
@@ -64,14 +64,15 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
 pub fn end(cluster: &mut Cluster, id: &str) -> anyhow::Result<()> {
     let name = format!("{HOLD}{id}");
     let request = Request::QueryAttributes { name: Some(name.clone()), node: None };
-    let Response::Attributes(found) = cluster.ask(request)? else { bail!("an unexpected answer") };
+    let Response::Attributes(found) = cluster.ask(request)? else { bail!("unexpected response from the \
+        daemon") };
     if found.is_empty() {
         let view = status::view_of(cluster.cib()?);
         let is_set = |node: &&NodeView| node.attrs.iter().any(|(known, _)| **known == *name);
         return Err(no_such(match view.nodes.iter().find(is_set) {
             None => format!("{id} is not held"),
             Some(node) => format!(
-                "{id} is held by a permanent attribute: 'systole node attribute {} {name}=' ends that",
+                "{id} is held by a permanent attribute: remove it with 'systole node attribute {} {name}='",
                 node.name
             ),
         }));
@@ -100,7 +101,7 @@ fn recorded(cluster: &mut Cluster, is_so: impl Fn(&Overview) -> bool) -> anyhow:
         }
         ensure!(
             since.elapsed() < RECORDED,
-            "the CIB does not have the change after {} s: see 'systole status'",
+            "the change did not appear in the CIB within {} s: see 'systole status'",
             RECORDED.as_secs()
         );
         std::thread::sleep(LOOK);

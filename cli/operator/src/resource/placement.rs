@@ -69,8 +69,8 @@ pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
     let prefix = format!("cli-ban-{id}-on-");
     match own.find_map(|ban| ban.attr("id")?.strip_prefix(&*prefix)) {
         Some(node) => bail!(
-            "{id} is still banned from {node}: name the node to move it to, or run 'systole resource \
-             clear {id}' first"
+            "{id} is still banned from {node}: specify a destination node, or run 'systole resource clear \
+             {id}' first"
         ),
         None => Ok(()),
     }
@@ -82,7 +82,7 @@ pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
 /// If the resource is not active on exactly one node.
 pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<String> {
     let own = view.resources.iter().find(|rsc| *rsc.shown_id == *id || *rsc.def.id == *id);
-    let own = own.with_context(|| format!("nothing is known about {id}"))?;
+    let own = own.with_context(|| format!("no status is available for {id}"))?;
     let mut parts = vec![own];
     let mut nodes = Vec::new();
     while let Some(rsc) = parts.pop() {
@@ -95,10 +95,10 @@ pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<Stri
     nodes.dedup();
     match &nodes[..] {
         [node] => Ok(node.clone()),
-        [] => bail!("{id} is not running, so name the node"),
+        [] => bail!("{id} is not running: specify a node"),
         _ => Err(refusal(
             exit::USAGE,
-            format!("{id} is active on {}: name one of them", nodes.join(", ")),
+            format!("{id} is active on {}: specify one of these nodes", nodes.join(", ")),
         )),
     }
 }
@@ -125,7 +125,7 @@ pub fn after(period: &str) -> anyhow::Result<Date> {
     }
     let seconds = i64::from(parse_interval_ms(Some(period)) / 1000);
     if seconds == 0 {
-        let reason = format!("'{period}' is not a period; use 30m, 2h or PT30M");
+        let reason = format!("'{period}' is not a valid duration; use 30m, 2h or PT30M");
         return Err(refusal(exit::USAGE, reason));
     }
     Ok(Date::local(now.epoch() + seconds))

@@ -32,7 +32,7 @@ pub fn restart(
 ) -> anyhow::Result<()> {
     let cib = cluster.cib()?;
     let clone = clone_of(find(&cib, id)?);
-    let clone = clone.with_context(|| format!("{id} is not a clone: leave out --rolling"))?;
+    let clone = clone.with_context(|| format!("{id} is not a clone: omit --rolling"))?;
     ensure_restartable(&cib, &clone)?;
     cluster.ensure_live()?;
     // Wait first: the only other instance may still be starting.
@@ -115,8 +115,8 @@ fn restart_on(
         let mut bans = view.bans.iter().map(|ban| (&ban.id, &view.nodes[ban.node].name));
         if let Some((_, node)) = bans.find(|(id, node)| id.starts_with(&ban_id(clone, node))) {
             bail!(
-                "somebody else is restarting it on {node}: wait until that is done, or end it with 'systole \
-                 resource clear {clone}'"
+                "another restart is in progress on {node}: wait for it to finish, or cancel it with \
+                 'systole resource clear {clone}'"
             );
         }
         end = end_after(patience);
@@ -125,15 +125,15 @@ fn restart_on(
     let resume = Pause::on_node(clone, node, &end).end;
     let is_stopped = |cib| !Running::of(cib, clone).nodes.contains_key(node);
     let stopped = release(cluster, &resume, patience, is_stopped)
-        .with_context(|| format!("it cannot be started there before {end}"))?;
-    ensure!(stopped, "it has not stopped within {seconds} s; it may start again");
+        .with_context(|| format!("the instance cannot be started on that node before {end}"))?;
+    ensure!(stopped, "the instance did not stop within {seconds} s; it is allowed to start again");
     let after = settle::settle(cluster, patience, |_| {})?;
     let running = Running::of(after.clone(), clone);
     if running.up >= wanted.up && running.promoted >= wanted.promoted {
         return Ok(after);
     }
     match &settle::new_failures(before, &after)[..] {
-        [] => bail!("it does not run again; see 'systole explain {clone} --node {node}'"),
+        [] => bail!("the instance did not start again; see 'systole explain {clone} --node {node}'"),
         failed => bail!("{}", failed.join("; ")),
     }
 }

@@ -22,8 +22,8 @@ pub(super) fn attention(
 ) -> Vec<String> {
     // A node that has joined lists itself as a member.
     if !info.nodes.iter().any(|(.., member)| *member) {
-        let text = "This node has not joined the cluster, and shows the state that it knew last. \
-                    'systole membership' and its log say what it waits for.";
+        let text = "This node has not joined the cluster and shows its last known state. See 'systole \
+            membership' and the node's log for what it is waiting for.";
         return vec![text.to_owned()];
     }
     let mut out = Vec::new();
@@ -45,7 +45,7 @@ pub(super) fn attention(
     match &info.waits_for {
         // Only relevant with quorum: without it, nothing starts anyway.
         Some(what) if info.quorate => out.push(format!(
-            "The cluster is forming: nothing is started or recovered yet, as it waits for {what}."
+            "The cluster is forming: no resources are started or recovered while it waits for {what}."
         )),
         _ if info.dc.is_none() => {
             out.push("The cluster is forming: no DC has been elected yet.".to_owned());
@@ -54,7 +54,7 @@ pub(super) fn attention(
     }
     if view.in_maintenance {
         out.push(
-            "The whole cluster is in maintenance: nothing is checked or recovered. End it with \
+            "The whole cluster is in maintenance: resources are not monitored or recovered. To resume, run \
              'systole property set maintenance-mode=false'."
                 .to_owned(),
         );
@@ -63,8 +63,8 @@ pub(super) fn attention(
         let name = &node.name;
         if let Some((_, left_ms)) = info.awaited.iter().find(|(awaited, _)| **awaited == **name) {
             out.push(format!(
-                "Node {name} is missing. Resources stay where they are until it returns, its fence \
-                 device says that it is off, or {:.1} s are over.",
+                "Node {name} is missing. Its resources are not recovered until it returns, its fence \
+                 device reports it as off, or the grace period ends in {:.1} s.",
                 *left_ms as f64 / 1000.0
             ));
             continue;
@@ -91,7 +91,8 @@ pub(super) fn attention(
             None => "is being unfenced".to_owned(),
         };
         out.push(format!(
-            "Node {target} {what}. Resources that require unfencing do not start there until it is."
+            "Node {target} {what}. Resources that require unfencing do not start there until unfencing \
+             succeeds."
         ));
     }
     for (name, why) in &info.detained {
@@ -125,8 +126,8 @@ fn unreachable(view: &Overview) -> Vec<String> {
     }
     let text = |((node, reason), ids): ((&str, &str), Vec<&str>)| {
         format!(
-            "Clients cannot reach {} on {node}: {reason}. The node is only used for that if no other \
-             can be; check its cable and switch port. No cleanup is needed.",
+            "Clients cannot reach {} on {node}: {reason}. The node is used only as a last resort; check \
+             its cable and switch port. No cleanup is needed.",
             ids.join(", ")
         )
     };
@@ -151,19 +152,19 @@ pub(super) fn waiting(cib: &Doc, now: i64) -> Option<String> {
     let left = unconfirmed::deadline(cib)?.seconds - now;
     if left > 0 {
         return Some(format!(
-            "A change of the configuration waits for its confirmation: it is taken back in {} min {} s unless \
-             you keep it with 'systole confirm'.",
+            "A configuration change is awaiting confirmation: it will be rolled back in {} min {} s unless \
+             you run 'systole confirm'.",
             left / 60,
             left % 60
         ));
     }
     Some(match unconfirmed::taken_back(cib) {
-        Ok(_) => "A change of the configuration was not confirmed in time: it is taken back as soon as there \
-                  is a DC with quorum."
+        Ok(_) => "A configuration change was not confirmed in time: it will be rolled back as soon as \
+            there is a DC with quorum."
             .to_owned(),
         Err(why) => format!(
-            "A change of the configuration was not confirmed in time, and cannot be taken back: {why}. Undo \
-             that change as well (see 'systole history'), or keep both with 'systole confirm'."
+            "A configuration change was not confirmed in time and cannot be rolled back: {why}. Undo that \
+             change as well (see 'systole history'), or keep both with 'systole confirm'."
         ),
     })
 }
@@ -182,8 +183,8 @@ pub(super) fn dumping(
     let device = device.as_deref().filter(|_| is_current && last.state == State::Done)?;
     is_listener(device).then(|| {
         format!(
-            "Node {target} has crashed, and has been writing a dump since {}. It restarts by itself once \
-             that is complete; look at its console before you restart it.",
+            "Node {target} crashed and has been writing a crash dump since {}. It reboots automatically \
+             when the dump is complete; check its console before you restart it.",
             time(at_ms)
         )
     })
@@ -199,8 +200,8 @@ pub fn failed_links(ring: &Membership) -> Vec<String> {
     }
     let text = |(link, nodes): (u8, Vec<String>)| {
         format!(
-            "Link {link} from this node to {} does not work. The other links carry everything; if \
-             they fail as well, the nodes lose each other. Check its cables, switches and addresses.",
+            "Link {link} from this node to {} is down. The other links carry all traffic; if they also \
+             fail, the nodes lose contact. Check the link's cables, switches and addresses.",
             nodes.join(", ")
         )
     };

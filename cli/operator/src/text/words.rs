@@ -28,7 +28,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
             }
             _ if line.trim().is_empty() || line.trim_start().starts_with('#') => continue,
             last if continues => {
-                let text = "it begins with a blank, but continues nothing";
+                let text = "the line is indented, but there is no entry to continue";
                 ensure!(last.is_some(), "line {number}: {text}");
             }
             _ => entries.push(Entry { line: number, words: Vec::new() }),
@@ -39,7 +39,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
             match (quote, c) {
                 (Some((end, _)), _) if c == end => quote = None,
                 (None, '\\') if !chars.as_str().is_empty() && chars.as_str().trim().is_empty() => {
-                    bail!("line {number}: a blank follows the backslash at its end; remove both")
+                    bail!("line {number}: whitespace follows the trailing backslash; remove both")
                 }
                 (None | Some(('"', _)), '\\') => {
                     // A trailing backslash, which other tools require for continuation, is ignored.
@@ -66,7 +66,7 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
         }
     }
     let open = quote.map_or(0, |(_, line)| line);
-    ensure!(quote.is_none(), "line {open}: the quote that begins here has no end");
+    ensure!(quote.is_none(), "line {open}: unterminated quoted string");
     Ok(entries)
 }
 
@@ -75,7 +75,7 @@ fn check_unquoted(c: char, before: Option<&str>, line: usize) -> anyhow::Result<
     let begins = before.is_none_or(|before| before.ends_with('='));
     match lookalike(c).filter(|odd| begins || !matches!(odd, Lookalike::Quote(_))) {
         Some(odd) => bail!(
-            "line {line} contains {odd}; {}. If it is meant, put the word in straight quotes",
+            "line {line} contains {odd}; {}. If it is intentional, put the word in straight quotes",
             odd.remedy()
         ),
         None => Ok(()),

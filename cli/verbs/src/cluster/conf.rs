@@ -64,7 +64,7 @@ fn block(node: &NewNode, id: u32) -> String {
 /// # Errors
 /// If the parser rejects the result.
 pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<String> {
-    check_value("the name of the cluster", cluster)?;
+    check_value("the cluster name", cluster)?;
     let blocks: String = (1..).zip(nodes).map(|(id, node)| block(node, id)).collect();
     let two_node = if nodes.len() == 2 { TWO_NODE } else { "" };
     let text = format!(
@@ -132,7 +132,7 @@ pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::R
     let node = config.nodes.iter().find(is_it);
     let node = node.with_context(|| format!("the file has no node {name}"))?;
     let lines: Vec<&str> = text.lines().collect();
-    let block = section(&lines, node.line - 1, "node").context("the node's end is not found")?;
+    let block = section(&lines, node.line - 1, "node").context("cannot find the end of the node section")?;
     let kept: Vec<&str> = [&lines[..block.start], &lines[block.end..]].concat();
     settle(&kept.join("\n"), decides_alone(config) && config.nodes.len() == 3)
 }
@@ -167,7 +167,7 @@ pub(super) fn with_link(
         };
         let known: Vec<&str> = lines.iter().map(String::as_str).collect();
         let block = section(&known, node.line - 1, "node");
-        let end = block.context("the node's end is not found")?.end - 1;
+        let end = block.context("cannot find the end of the node section")?.end - 1;
         lines.insert(end, format!("        ring{link}_addr: {address}"));
     }
     checked(lines.join("\n"))
@@ -250,7 +250,7 @@ pub(super) fn without_device(text: &str, config: &Config) -> anyhow::Result<Stri
     let text = settle(&kept.join("\n"), config.quorum.enabled && config.nodes.len() == 2)?;
     ensure!(
         check(&text)?.quorum.device.is_none(),
-        "the file has several sections 'device': edit it"
+        "the file has several 'device' sections: edit it manually"
     );
     Ok(text)
 }
@@ -267,7 +267,7 @@ fn within(lines: &[&str], path: &str) -> Option<Range<usize>> {
 fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
     let DeviceOption { section: path, name, value } = option;
     let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
-    ensure!(name.chars().all(is_name), "{name:?} is not a name: use letters, digits, '_' and '-'");
+    ensure!(name.chars().all(is_name), "{name:?} is not a valid name: use letters, digits, '_' and '-'");
     check_value(&format!("the value of '{name}'"), value.trim())?;
     let value = value.trim();
     let known: Vec<&str> = lines.iter().map(String::as_str).collect();

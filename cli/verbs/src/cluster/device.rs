@@ -75,7 +75,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
 fn added(text: &str, config: &Config, words: &[String]) -> anyhow::Result<String> {
     ensure!(
         config.quorum.device.is_none(),
-        "there is a witness already; change it with 'systole quorum device update'"
+        "a witness is already configured; change it with 'systole quorum device update'"
     );
     let mut options = options(words)?;
     if !options.iter().any(|option| option.name == "model") {
@@ -158,7 +158,7 @@ fn status(session: &mut Session) -> anyhow::Result<()> {
     // The tool has already printed its error.
     match cli_tools::run("corosync-qdevice-tool", &["--status".to_owned()]) {
         0 => Ok(()),
-        code => Err(refusal(code, "the state of the connection is not known")),
+        code => Err(refusal(code, "the connection state is unknown")),
     }
 }
 

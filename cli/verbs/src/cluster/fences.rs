@@ -117,8 +117,8 @@ impl Device {
         let after = change::after(&before, &creation(slice::from_ref(self))?)?;
         session.check(&before, Some(&after))?;
         let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
-        let device = known.devices.get(&self.id()).context("it is not a fence device")?;
-        cli_tools::answers(device, PATIENCE).map_err(|why| anyhow!("it does not answer: {why}"))
+        let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
+        cli_tools::answers(device, PATIENCE).map_err(|why| anyhow!("the device does not respond: {why}"))
     }
 }
 
@@ -152,10 +152,10 @@ pub(super) fn ask(
     own: &str,
     answers: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
-    complain!("\nHow can the other nodes switch off {node}?");
+    complain!("\nHow can the other nodes power off {node}?");
     keep_shared(answers);
     loop {
-        let about = format!("Fence agent, such as fence_ipmilan; '{NONE}' to do that later");
+        let about = format!("Fence agent, such as fence_ipmilan; '{NONE}' to configure it later");
         let agent = question(&about, "agent", answers)?;
         if agent.is_empty() || agent == NONE {
             return Ok(());
@@ -163,7 +163,7 @@ pub(super) fn ask(
         let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
             Ok(parameters) => parameters,
             Err(error) => {
-                complain!("{error:#}. 'systole resource agents stonith' lists what is installed.");
+                complain!("{error:#}. 'systole resource agents stonith' lists the installed agents.");
                 continue;
             }
         };
@@ -172,7 +172,7 @@ pub(super) fn ask(
             let value = question(&name, &name, answers)?;
             given.extend((!value.is_empty()).then(|| format!("{name}={value}")));
         }
-        let about = format!("Further parameters, as NAME=VALUE …, or '{NONE}'");
+        let about = format!("Additional parameters, as NAME=VALUE …, or '{NONE}'");
         let more = question(&about, "more", answers)?;
         if more != NONE {
             given.extend(words::split(&more)?);
@@ -184,10 +184,10 @@ pub(super) fn ask(
             continue;
         }
         match device.try_out(session) {
-            Ok(()) => complain!("It answers."),
+            Ok(()) => complain!("The device responds."),
             // A node never fences itself, and often cannot reach its own BMC.
             Err(error) if node == own => {
-                complain!("From this node, {error:#}. The others will try it.")
+                complain!("From this node, {error:#}. The other nodes will test it.")
             }
             Err(error) => {
                 complain!("{error:#}. Please correct that.");
@@ -253,7 +253,7 @@ fn question(
 fn read_line() -> anyhow::Result<String> {
     let mut line = String::new();
     let read = std::io::stdin().read_line(&mut line).context("cannot read the answer")?;
-    ensure!(read > 0, "there is no answer; run the same command again to continue");
+    ensure!(read > 0, "no input; run the same command again to continue");
     Ok(line)
 }
 

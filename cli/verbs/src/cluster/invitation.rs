@@ -62,7 +62,8 @@ impl FromStr for Token {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Token> {
-        let wrong = "this is not a token as `systole cluster setup` and `systole cluster node add` print it";
+        let wrong = "invalid token: use the one printed by `systole cluster setup` or `systole cluster \
+            node add`";
         let (digits, member) = text.trim().split_once('@').context(wrong)?;
         ensure!(digits.len() == 64 && digits.is_ascii(), wrong);
         let mut secret = [0; 32];
@@ -132,8 +133,8 @@ impl Channel {
             let stream =
                 TcpStream::connect_timeout(&token.member, PROOF_TIME).with_context(|| {
                     format!(
-                        "no invitation at {}: it may have expired or been used, or a firewall blocks \
-                         the port; run the command that has printed the token again",
+                        "no invitation at {}: it may have expired or been used, or a firewall blocks the \
+                         port; rerun the command that printed the token",
                         token.member
                     )
                 })?;
@@ -172,7 +173,7 @@ impl Channel {
     /// Sends a value, in as many frames as it needs.
     pub(super) fn send(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
         let bytes = serde_json::to_vec(value)?;
-        ensure!(bytes.len() <= MESSAGE_MAX, "{} bytes are too much to be sent", bytes.len());
+        ensure!(bytes.len() <= MESSAGE_MAX, "message of {} bytes is too large to send", bytes.len());
         let length = u32::try_from(bytes.len())?.to_be_bytes();
         for part in [&length[..], &bytes].concat().chunks(FRAME_MAX - OVERHEAD) {
             let mut frame = vec![0; FRAME_MAX];
@@ -193,7 +194,7 @@ impl Channel {
             let length = u32::from_be_bytes(*length) as usize;
             ensure!(
                 length <= MESSAGE_MAX && content.len() <= length,
-                "a message of a wrong length"
+                "invalid message length"
             );
             if content.len() == length {
                 return Ok(serde_json::from_slice(content)?);
@@ -254,7 +255,7 @@ impl Invitation {
             .with_context(|| format!("cannot listen at {at}; choose another port with --port"))?;
         let mut secret = [0; 32];
         if let Err(error) = getrandom::fill(&mut secret) {
-            bail!("the system gives no random numbers: {error}");
+            bail!("cannot generate random numbers: {error}");
         }
         let token = Token { secret, member: listener.local_addr()? };
         let (sender, guests) = sync_channel(GUESTS_MAX);

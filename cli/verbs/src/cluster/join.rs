@@ -36,7 +36,7 @@ pub(crate) struct Join {
 /// Fetches this node's files from a member.
 pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     let running = crm_ipc::Client::connect().is_ok();
-    ensure!(!running, "this node is in a cluster already: its daemon is running");
+    ensure!(!running, "this node is already in a cluster: its daemon is running");
     ensure_unused()?;
     let shown = verb.config.display();
     ensure!(
@@ -58,7 +58,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     };
     let token: Token = token.parse()?;
     let mut member = Channel::connect(&token)?;
-    let granted: Result<Grant, String> = member.receive().context("the member did not answer")?;
+    let granted: Result<Grant, String> = member.receive().context("the member did not respond")?;
     let grant = granted.map_err(|reason| anyhow::anyhow!("the cluster refused: {reason}"))?;
     let Some(conf) = &grant.conf else {
         return remote::join(&mut member, &grant, verb.start, json);
@@ -71,8 +71,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     let cluster = config.totem.cluster_name;
     let mut text = format!("This node is configured as {} of cluster {cluster}.", grant.name);
     if !verb.start {
-        text += " To start it now and whenever it boots:\n  systole cluster enable\n  systole cluster \
-                 start";
+        text += " To start it now and at boot:\n  systole cluster enable\n  systole cluster start";
         if !only_votes {
             text += "\nThen create a fence device for it: systole stonith create --help";
         }
@@ -95,7 +94,7 @@ pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
 pub(super) fn hand_over(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
     guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
     let name = granted?.name;
-    let again = "the node may not have its files; run the command again";
+    let again = "the node may not have received its files; run the command again";
     let written: Result<(), String> = guest.receive().context(again)?;
     if let Err(reason) = written {
         bail!("{name} could not write its files: {reason}\n{again}");

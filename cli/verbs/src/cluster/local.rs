@@ -246,7 +246,7 @@ fn show(file: &Path, json: bool) -> anyhow::Result<()> {
     outln!("Token timeout {} ms, {} votes expected", shown.token_ms, shown.expected_votes);
     let options = [("two_node", shown.two_node), ("wait_for_all", shown.wait_for_all)];
     for (option, _) in options.iter().filter(|(_, on)| *on) {
-        outln!("{option} is on");
+        outln!("{option} is enabled");
     }
     for node in &shown.nodes {
         let name = node.name.as_deref().unwrap_or("(no name)");
@@ -306,13 +306,13 @@ fn systemctl(action: &str, json: bool) -> anyhow::Result<(&'static str, &'static
     // systemd also reports success if it has skipped the unit because of one of its conditions.
     ensure!(
         action != "start" || is_active()?,
-        "systemd has not started {UNIT}: 'systemctl status {UNIT}' says which condition was not met, \
-         such as a missing {CONF}, or a host that was booted with the kernel parameter 'nocluster'"
+        "systemd did not start {UNIT}: 'systemctl status {UNIT}' shows which condition was not met, such \
+         as a missing {CONF} or the kernel parameter 'nocluster'"
     );
     Ok(match action {
-        "start" => ("started", "The daemon of this node is started."),
-        "enable" => ("enabled", "The daemon is started when this node boots."),
-        _ => ("disabled", "The daemon is not started when this node boots."),
+        "start" => ("started", "Started the daemon on this node."),
+        "enable" => ("enabled", "The daemon will start when this node boots."),
+        _ => ("disabled", "The daemon will not start when this node boots."),
     })
 }
 

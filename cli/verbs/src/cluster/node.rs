@@ -157,8 +157,8 @@ pub(super) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 pub(super) fn own_address(session: &mut Session) -> anyhow::Result<IpAddr> {
     let ring = session.membership()?;
     let link = ring.links.first().context(
-        "the links of this node are Corosync's, so no address for a token is known: copy the key to the new \
-         node by hand, with scp",
+        "Corosync manages this node's links, so there is no known address for a token: copy the key to the \
+         new node manually, with scp",
     )?;
     link.1.parse().with_context(|| format!("'{}' is not an address", link.1))
 }
@@ -183,7 +183,7 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     });
     join::hand_over(&mut guest, granted)?;
     let text =
-        format!("{} has its files. It becomes a member once its daemon is started.", node.name);
+        format!("{} received its files. It becomes a member once its daemon is started.", node.name);
     print_done(session.json, "configured", &[&node.name], &text);
     Ok(())
 }
@@ -205,7 +205,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let info = session.info()?;
     ensure!(
         info.name != name,
-        "{name} is this node; run the command on another one, which then stops it"
+        "{name} is the local node; run the command on another node, which will stop it"
     );
     if is_member(session, name)? {
         ensure_may_leave(session, Some(name))?;
@@ -215,7 +215,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         while is_member(session, name)? {
             ensure!(
                 Instant::now() < until,
-                "{name} has not stopped within {} minutes; see 'systole status'",
+                "{name} did not stop within {} minutes; see 'systole status'",
                 STOP_TIME.as_secs() / 60
             );
             std::thread::sleep(LOOK);
@@ -230,8 +230,8 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     ensure!(status == 0, "{name} remains in the CIB; run 'crm_node --remove {name} --force'");
     tell!(
         session.json,
-        "{name} is no longer part of the cluster. So that its daemon does not start again, run \
-         'systole cluster disable' on it."
+        "{name} is no longer part of the cluster. Run 'systole cluster disable' on it to prevent its \
+         daemon from starting again."
     );
     Ok(())
 }

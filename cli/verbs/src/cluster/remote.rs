@@ -61,7 +61,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
         |word: &&String| !word.contains('=') && !["op", "meta"].contains(&word.as_str());
     ensure!(
         !words.iter().any(|word| word.starts_with("server=")),
-        "give the address right after the name, without 'server='"
+        "specify the address directly after the name, without 'server='"
     );
     let address = words.first().filter(is_address);
     let mut all = vec![format!("server={}", address.unwrap_or(name))];
@@ -98,7 +98,7 @@ pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Resul
         .into_iter()
         .find(|(option, _)| option == GUEST)
     {
-        bail!("{resource} runs the guest node {guest} already");
+        bail!("{resource} already runs the guest node {guest}");
     }
     hand_over_key(session, offer, name)?;
     let all = [&[format!("{GUEST}={name}")], &pairs[..]].concat();
@@ -110,7 +110,7 @@ pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Resul
 /// Prints nothing when editing a CIB file, like other verbs.
 fn tell_added(session: &Session, name: &str) {
     if session.is_live() {
-        let text = format!("{name} has the key, and the cluster connects to it.");
+        let text = format!("{name} received the key, and the cluster will connect to it.");
         print_done(session.json, "configured", &[name], &text);
     }
 }
@@ -166,8 +166,8 @@ pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<
         let remains = view_of(after).resources.iter().any(|r| *r.def.id == *name);
         ensure!(
             !remains,
-            "the cluster is still connected to {name}; see 'systole explain {name}'. Once it is not, run \
-             'crm_node --remove {name} --force'"
+            "the cluster is still connected to {name}; see 'systole explain {name}'. After it disconnects, \
+             run 'crm_node --remove {name} --force'"
         );
     }
     forget(session, name)?;
@@ -187,7 +187,7 @@ fn ensure_free(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let nodes = view_of(cib.clone()).nodes;
     let is_taken = find(&cib, name).is_ok() || nodes.iter().any(|node| *node.name == *name);
-    ensure!(!is_taken, "there is a node or resource called {name} already");
+    ensure!(!is_taken, "a node or resource named {name} already exists");
     Ok(())
 }
 
@@ -215,8 +215,8 @@ fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Re
     let file = key_file()?;
     let key = std::fs::read(&file).with_context(|| {
         format!(
-            "cannot read the key for remote nodes, {0}. If there is none yet, create it with 'systole keygen \
-             --out {0}', and copy it to all cluster nodes",
+            "cannot read the key for remote nodes, {0}. If it does not exist, create it with 'systole \
+             keygen --out {0}' and copy it to all cluster nodes",
             file.display()
         )
     })?;
@@ -232,7 +232,7 @@ pub(super) fn join(
     json: bool,
 ) -> anyhow::Result<()> {
     let file = key_file()?;
-    let key = grant.key.as_deref().context("the member has sent no key")?;
+    let key = grant.key.as_deref().context("the member did not send a key")?;
     let written =
         join::write_key(&file, key).with_context(|| format!("cannot write {}", file.display()));
     member.send(&written.as_ref().map_err(|error| format!("{error:#}")))?;
@@ -242,11 +242,12 @@ pub(super) fn join(
         let mut command = Command::new("systemctl");
         let status = command.args(enable).args(json.then_some("--quiet")).status();
         let status = status.context("cannot run systemctl")?;
-        ensure!(status.success(), "{UNIT} does not start; see 'journalctl -u {UNIT}'");
-        format!("This host is the node {name}, and its daemon runs.")
+        ensure!(status.success(), "{UNIT} failed to start; see 'journalctl -u {UNIT}'");
+        format!("This host is the node {name}, and its daemon is running.")
     } else {
         format!(
-            "This host can be the node {name}. To start its daemon now and whenever it boots:\n  systemctl {}",
+            "This host is configured as the node {name}. To start its daemon now and at boot:\n  systemctl \
+             {}",
             enable.join(" ")
         )
     };

@@ -51,7 +51,7 @@ pub(crate) struct Setup {
     /// Log in to the other nodes with ssh, instead of printing a command to run there
     #[arg(long)]
     ssh: bool,
-    /// How many minutes to wait for the other nodes
+    /// Time to wait for the other nodes, in minutes
     #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
     wait: u64,
     /// Local TCP port that the other nodes connect to
@@ -73,8 +73,8 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
     let config = parse_named(CONF, &text)?;
     let own = Host::here().among(&config).map(host::name).with_context(|| {
-        "this host has neither the name nor an address of one of the nodes; run the command on one of \
-         them, or use --config FILE to only write the file"
+        "this host's name and addresses match none of the nodes; run the command on one of the nodes, or \
+         use --config FILE to only write the file"
     })?;
     let devices =
         verb.fence.iter().map(Source::devices).collect::<anyhow::Result<Vec<_>>>()?.concat();
@@ -85,7 +85,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
             true => local::check_and_start(json)?,
             false => note(
                 json,
-                "Start 'systole daemon' with this host's service manager: it is not systemd.",
+                "This host does not run systemd: start 'systole daemon' with its service manager.",
             ),
         }
     }
@@ -158,7 +158,7 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
             && pairs.all(|(known, node)| node.is(known))
     };
     if local::read(file).is_ok_and(|(_, known)| is_same(&known)) {
-        tell!(json, "{CONF} is there already: continuing with cluster {}.", verb.name);
+        tell!(json, "{CONF} already exists: continuing with cluster {}.", verb.name);
         let key = local::key_of(file, config);
         if !key.exists() {
             let written = join::write_key(&key, &new_key()?);
@@ -185,7 +185,7 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
 fn new_key() -> anyhow::Result<[u8; KEY_BYTES]> {
     let mut secret = [0; KEY_BYTES];
     if let Err(error) = getrandom::fill(&mut secret) {
-        bail!("the system gives no random numbers: {error}");
+        bail!("cannot generate random numbers: {error}");
     }
     Ok(secret)
 }
@@ -196,7 +196,7 @@ fn connect(json: bool) -> anyhow::Result<Session> {
     loop {
         match Session::connect(json) {
             Err(error) if Instant::now() > until => {
-                return Err(error.context("the daemon of this node does not answer"));
+                return Err(error.context("the local daemon does not respond"));
             }
             Err(_) => std::thread::sleep(LOOK),
             Ok(session) => return Ok(session),
@@ -234,8 +234,8 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         invitation.print(&missing, verb.wait);
     } else {
         outln!(
-            "\nInstall Systole on {}, and run there as root:\n  systole cluster join --start\nThe token \
-             is, for {} minutes:\n  {token}\n",
+            "\nInstall Systole on {}, and run there as root:\n  systole cluster join --start\nToken (valid \
+             for {} minutes):\n  {token}\n",
             names(&missing),
             verb.wait
         );
@@ -245,9 +245,9 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + LOOK) {
             let granted = admit(&host, config, &missing);
             match join::hand_over(&mut guest, granted) {
-                Ok(()) => tell!(json, "{} has its files.", host.name),
+                Ok(()) => tell!(json, "{} received its files.", host.name),
                 Err(error) => {
-                    note(json, &format!("{} wants to join, and cannot: {error:#}", host.name));
+                    note(json, &format!("{} failed to join: {error:#}", host.name));
                 }
             }
         }
@@ -261,8 +261,8 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         missing = now;
         ensure!(
             Instant::now() < until,
-            "{} did not join in time. Run the same command again to continue. If the daemon runs there: \
-             'systole doctor' and 'systole membership' on that node say what is wrong",
+            "{} did not join in time. Run the same command again to continue. If the daemon is running \
+             there, diagnose the problem with 'systole doctor' and 'systole membership' on that node",
             names(&missing)
         );
     }
@@ -276,9 +276,9 @@ fn admit(
     missing: &BTreeSet<String>,
 ) -> anyhow::Result<super::invitation::Grant> {
     let node = host.among(config).map(host::name).with_context(|| {
-        format!("the host {} has neither the name nor an address of one of the nodes", host.name)
+        format!("the name and addresses of host {} match none of the nodes", host.name)
     })?;
-    ensure!(missing.contains(node), "node {node} is a member already; is it another host?");
+    ensure!(missing.contains(node), "node {node} is already a member; is this a different host?");
     let (text, _) = local::read(Path::new(CONF))?;
     join::grant(node, text)
 }
@@ -331,7 +331,7 @@ fn wait_for_work(session: &mut Session) -> anyhow::Result<()> {
         }
         ensure!(
             Instant::now() < until,
-            "all nodes are online, but the cluster does not begin to work; see 'systole status'"
+            "all nodes are online, but the cluster did not become operational; see 'systole status'"
         );
         std::thread::sleep(LOOK);
     }
@@ -373,7 +373,7 @@ fn make_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::R
     for (_, name, _) in session.info()?.nodes {
         let target = Some(name.clone());
         let Response::Devices(devices) = session.ask(Request::FencingDevices { target })? else {
-            bail!("an unexpected answer");
+            bail!("unexpected response from the daemon");
         };
         if devices.is_empty() {
             fences::ask(session, &name, own, &mut answers)?;
@@ -394,14 +394,14 @@ fn is_decided(readiness: &Readiness) -> bool {
 /// Waits until all nodes have tested the fence devices, printing results as they arrive.
 fn test_devices(session: &mut Session) -> anyhow::Result<()> {
     let Response::Devices(devices) = session.ask(Request::FencingDevices { target: None })? else {
-        bail!("an unexpected answer");
+        bail!("unexpected response from the daemon");
     };
     if devices.is_empty() {
         return Ok(());
     }
     tell!(
         session.json,
-        "\nEach node tries the fence devices of the others. This takes up to a minute."
+        "\nEach node is testing the fence devices of the other nodes. This takes up to a minute."
     );
     let (until, mut told) = (Instant::now() + TEST_TIME, BTreeSet::new());
     loop {
@@ -424,21 +424,21 @@ fn conclude(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<(
     let mut missing = status.attention;
     if session.readiness()?.is_empty() && nodes.len() > 1 {
         missing.push(
-            "No node has a fence device, so the resources of a node that fails cannot be recovered: see \
+            "No node has a fence device, so the resources of a failed node cannot be recovered: see \
              'systole stonith create --help', or run the same command again with --fence"
                 .to_owned(),
         );
     }
     ensure!(
         missing.is_empty(),
-        "cluster {cluster} is running, but not everything is well:\n  {}",
+        "cluster {cluster} is running, but has problems:\n  {}",
         missing.join("\n  ")
     );
     let names: Vec<&str> = nodes.iter().map(|(_, name, _)| name.as_str()).collect();
     let drill = names.iter().find(|name| **name != own).map_or_else(String::new, |other| {
         format!(
-            "Only a drill proves that a device switches the right host. It restarts the node; do it for each one, \
-             from another one:\n  systole stonith drill {other}\n"
+            "Only a drill proves that a device controls the right host. A drill restarts the node; run one \
+             for each node, from a different node:\n  systole stonith drill {other}\n"
         )
     });
     let text = format!(
@@ -460,14 +460,14 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     let due = last.into_iter().filter(|last| last.overdue && last.node != own);
     let due: Vec<String> = due.map(|last| last.node).collect();
     if due.is_empty()
-        || !agrees(&format!("\nDrill now? This restarts {}, one at a time.", due.join(", ")))?
+        || !agrees(&format!("\nRun the drills now? This restarts {}, one at a time.", due.join(", ")))?
     {
         return Ok(());
     }
     for node in &due {
         drill::confirmed(session, node, cli_operator::drill::PATIENCE)?;
     }
-    outln!("For this node, run on another one:\n  systole stonith drill {own}");
+    outln!("To test this node, run on another node:\n  systole stonith drill {own}");
     Ok(())
 }
 

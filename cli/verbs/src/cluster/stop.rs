@@ -53,7 +53,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
         let found = info.and_then(|i| i.detained.into_iter().find(|(node, _)| *node == i.name));
         let found = found.map(|(_, why)| why);
         if let Some(why) = found.as_ref().filter(|_| found != obstacle) {
-            note(session.json, &format!("It cannot leave yet: {why}"));
+            note(session.json, &format!("The node cannot leave yet: {why}"));
         }
         obstacle = found;
         let is_late = began.elapsed() >= timeout;
@@ -62,7 +62,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
         } else if is_late {
             let why = obstacle.unwrap_or_else(|| "see 'systole status'".to_owned());
             let reason =
-                format!("{name} has not stopped within {} s, and keeps trying: {why}", args.wait);
+                format!("{name} did not stop within {} s and is still trying: {why}", args.wait);
             return Err(refusal(exit::TIMEOUT, reason));
         }
         std::thread::sleep(POLL);

@@ -30,7 +30,7 @@ fn text(event: &EventKind) -> String {
             format!("Members: {}{lost}; {quorum}", members.join(", "))
         }
         EventKind::Gathering { reason } => format!("The membership is changing: {reason}"),
-        EventKind::CibChanged(None) => "The CIB has changed".to_owned(),
+        EventKind::CibChanged(None) => "The CIB changed".to_owned(),
         EventKind::CibChanged(Some(CibChanges { version, elements, more })) => {
             let changes = elements.iter().map(|element| {
                 let (change, path) = (&element.change, &element.path);
@@ -38,7 +38,7 @@ fn text(event: &EventKind) -> String {
             });
             let more = (*more > 0).then(|| format!("and {more} more"));
             let changes: Vec<String> = changes.chain(more).collect();
-            format!("The CIB has changed to {version}: {}", changes.join(", "))
+            format!("The CIB changed to {version}: {}", changes.join(", "))
         }
         EventKind::Operation { node, resource, action, interval_ms, code, reason } => {
             let result = match crm_history::finding(action, *interval_ms, *code) {
@@ -49,19 +49,19 @@ fn text(event: &EventKind) -> String {
             format!("{action} of {resource} on {node}: {result}{}", because(reason))
         }
         EventKind::FencingBegun { target, action } => {
-            format!("Fencing of {target} ({action}) has started")
+            format!("Fencing of {target} ({action}) started")
         }
         EventKind::FencingEnded { target, action, device, error: None } => {
             let by = device.as_ref().map(|device| format!(" by {device}")).unwrap_or_default();
             format!("Fencing of {target} ({action}) was confirmed{by}")
         }
         EventKind::FencingEnded { target, action, error: Some(error), .. } => {
-            format!("Fencing of {target} ({action}) has FAILED{}", because(error))
+            format!("Fencing of {target} ({action}) FAILED{}", because(error))
         }
         EventKind::Log { level, text } => format!("{level}: {text}"),
         EventKind::Readiness(readiness) => readiness.to_string(),
         EventKind::TransitionEnded { id } => {
-            format!("Transition {id} has ended ('systole history show {id}')")
+            format!("Transition {id} finished ('systole history show {id}')")
         }
     }
 }

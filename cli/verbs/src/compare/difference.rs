@@ -79,7 +79,7 @@ fn why(plan: &Plan, reasons: &[ActionReason], action: Node<'_>) -> String {
     }
     // Systole's plan may have no instance with this number.
     let of = |id| verdict(plan, action.child("primitive")?.attr(id)?);
-    of("long-id").or_else(|| of("id")).unwrap_or_else(|| "nothing requires it".to_owned())
+    of("long-id").or_else(|| of("id")).unwrap_or_else(|| "the action is not required".to_owned())
 }
 
 impl fmt::Display for Difference {

@@ -20,8 +20,8 @@ pub(super) fn program() -> anyhow::Result<PathBuf> {
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     let found = folders.map(|folder| folder.join(NAME)).find(|file| is_pacemakers(file));
     found.context(
-        "Pacemaker's crm_simulate, which plans as Pacemaker does, is not installed here: run this on a node \
-         with Pacemaker, and install pacemaker-cli-utils (Debian) or pacemaker-cli there",
+        "Pacemaker's crm_simulate, which runs its scheduler, is not installed: run this command on a \
+         Pacemaker node with pacemaker-cli-utils (Debian) or pacemaker-cli installed",
     )
 }
 
@@ -43,12 +43,12 @@ pub(super) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     // crm_simulate creates a shadow copy, by default next to the live CIB.
     command.env("CIB_shadow_dir", folder.path()).env_remove("CIB_shadow");
     let done = command.output().context("cannot run 'timeout'")?;
-    ensure!(done.status.code() != Some(TOO_LONG), "{NAME} takes longer than {LIMIT} s");
+    ensure!(done.status.code() != Some(TOO_LONG), "{NAME} timed out after {LIMIT} s");
     let said = String::from_utf8_lossy(&done.stderr);
-    let last = said.lines().next_back().unwrap_or("it does not say why");
+    let last = said.lines().next_back().unwrap_or("no reason given");
     ensure!(done.status.success(), "{NAME} failed ({}): {last}", done.status);
-    let graph = fs::read_to_string(&to).with_context(|| format!("{NAME} has saved no graph"))?;
-    Doc::parse(&graph).with_context(|| format!("the graph of {NAME} is not XML"))
+    let graph = fs::read_to_string(&to).with_context(|| format!("{NAME} did not save a graph"))?;
+    Doc::parse(&graph).with_context(|| format!("the graph from {NAME} is not valid XML"))
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ impl Demo {
             acknowledged.len()
         ));
 
-        say(&format!("\nPowering {primary} on again. It rejoins as a standby by itself."));
+        say(&format!("\nPowering {primary} on again. It automatically rejoins as a standby."));
         self.hosts.power_on(primary)?;
         self.wait(&format!("{primary} to stream"), |demo| {
             let Ok(client) = demo.client_of(survivor) else { return false };
@@ -125,7 +125,7 @@ impl Demo {
         self.hosts.power_off(primary)?;
         let cut = Instant::now();
         self.wait("the client to write again", |_| last().is_some_and(|at| at > cut))?;
-        say(&format!("The client writes again after {:.2} s.", cut.elapsed().as_secs_f64()));
+        say(&format!("The client resumed writing after {:.2} s.", cut.elapsed().as_secs_f64()));
         Ok(())
     }
 }

@@ -26,16 +26,16 @@ impl Work {
     /// and creates a temporary one.
     pub(super) fn new(named: Option<&Path>) -> anyhow::Result<Work> {
         if let Some(path) = named {
-            fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
-            let path = path.canonicalize().context("the folder's path cannot be resolved")?;
+            fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+            let path = path.canonicalize().context("cannot resolve the directory's path")?;
             return Ok(Work { path, lock: None });
         }
         let parent = std::env::temp_dir();
         sweep(&parent);
         let path = parent.join(format!("{PREFIX}{}", std::process::id()));
-        let what = || format!("cannot make {} (TMPDIR names another place)", path.display());
+        let what = || format!("cannot create {} (set TMPDIR to use another location)", path.display());
         DirBuilder::new().mode(0o700).create(&path).with_context(what)?;
-        let lock = lock(&path).context("the demo's folder is in use")?;
+        let lock = lock(&path).context("the demo's directory is in use")?;
         Ok(Work { path, lock: Some(lock) })
     }
 }
@@ -133,14 +133,14 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
         _ => {}
     }
     let mut secret = [0; 256];
-    File::open("/dev/urandom")?.read_exact(&mut secret).context("no randomness")?;
+    File::open("/dev/urandom")?.read_exact(&mut secret).context("cannot generate random numbers")?;
     let mut file = File::options().write(true).create_new(true).mode(0o400).open(&key)?;
     Ok(file.write_all(&secret)?)
 }
 
 /// Links the compatible tools under their usual names, for agents.
 pub(super) fn link_tools(work: &Path, exe: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(work.join("bin")).context("cannot make the folder for the tools")?;
+    fs::create_dir_all(work.join("bin")).context("cannot create the directory for the tools")?;
     for name in cli_tools::TOOLS {
         match symlink(exe, work.join("bin").join(name)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {

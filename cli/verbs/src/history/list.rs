@@ -59,7 +59,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<()
     if json || !found.is_empty() {
         print_list(json, &found, line);
     } else {
-        outln!("Nothing of that kind is in the history of this node.");
+        outln!("No matching entries in this node's history.");
     }
     Ok(())
 }
@@ -119,7 +119,7 @@ fn since_ms(text: &str) -> anyhow::Result<u64> {
             ),
         },
     };
-    u64::try_from(seconds).context("that is before 1970").map(|s| s.saturating_mul(1000))
+    u64::try_from(seconds).context("the time is before 1970").map(|s| s.saturating_mul(1000))
 }
 
 fn line(entry: &Entry) -> String {
@@ -170,7 +170,7 @@ fn what(change: &Change) -> String {
     let lines = words(&patch);
     match (&lines[..], &change.schema) {
         ([], Some((_, to))) => format!("schema {to}"),
-        ([], None) => "only the version".to_owned(),
+        ([], None) => "version change only".to_owned(),
         ([one], _) => one.clone(),
         ([first, rest @ ..], _) => format!("{first} (and {} more)", rest.len()),
     }

@@ -85,7 +85,7 @@ fn back_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
         }
         at = version_id(&change.from);
     }
-    ensure!(at == id, "this node's history does not reach back to {id}");
+    ensure!(at == id, "this node's history does not go back as far as {id}");
     Ok(doc)
 }
 

@@ -72,7 +72,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<i3
 
 impl Shown {
     fn print(&self) {
-        outln!("Transition {}, computed again from {}:", self.id, self.input);
+        outln!("Transition {}, recomputed from {}:", self.id, self.input);
         self.effects.iter().for_each(|line| outln!("  {line}"));
         if self.actions.is_empty() {
             outln!("  Nothing to do.");

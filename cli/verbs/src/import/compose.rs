@@ -31,7 +31,7 @@ const ENVIRONMENT: &str = "/etc/systole/compose";
 /// Maximum length of a project or service name, which is repeated in many ids.
 const NAME_MAX: usize = 128;
 /// Advice for a file that references other Compose files.
-const ONE_FILE: &str = "write all into one file with 'docker compose config', and import that";
+const ONE_FILE: &str = "merge the files with 'docker compose config' and import the result";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -143,8 +143,8 @@ fn project_name(
     ];
     let name =
         plain(&candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default());
-    ensure!(!name.is_empty(), "the project has no name; give it one with --project");
-    ensure!(name.len() <= NAME_MAX, "the name of the project has more than {NAME_MAX} characters");
+    ensure!(!name.is_empty(), "the project has no name; specify one with --project");
+    ensure!(name.len() <= NAME_MAX, "the project name has more than {NAME_MAX} characters");
     Ok(name)
 }
 
@@ -175,7 +175,7 @@ fn read_with(
         folder,
         variables,
     };
-    let services = root.get("services").context("it has no services")?;
+    let services = root.get("services").context("the file defines no services")?;
     let kept = kept(&project, services, notes)?;
     for (service, line) in &kept {
         let done =
@@ -206,13 +206,13 @@ fn kept(
         let line = part.line;
         ensure!(
             name.len() <= NAME_MAX,
-            "line {line}: the name of the service has more than {NAME_MAX} characters"
+            "line {line}: the service name has more than {NAME_MAX} characters"
         );
         let service = if !is_asked_for(part, &profiles) {
-            Err(anyhow!("it only runs if COMPOSE_PROFILES has one of its profiles"))
+            Err(anyhow!("it only runs if COMPOSE_PROFILES includes one of its profiles"))
         } else if jobs.contains(name.as_str()) {
             Err(anyhow!(
-                "it is a job that ends, and a cluster would start it again and again; run it by hand"
+                "it is a one-off job, which a cluster would restart repeatedly; run it manually"
             ))
         } else {
             Service::read(project, name, part)
@@ -222,15 +222,15 @@ fn kept(
                 containers = containers.saturating_add(service.replicas);
                 ensure!(
                     containers <= REPLICAS_MAX,
-                    "line {line}: with the replicas of the service {name}, the project has more than \
-                     {REPLICAS_MAX} containers, which is the limit"
+                    "line {line}: with the replicas of the service {name}, the project exceeds the limit \
+                     of {REPLICAS_MAX} containers"
                 );
                 kept.push((service, line));
             }
             Err(error) if error.is::<Fatal>() => return Err(error),
             Err(why) => {
                 part.accept();
-                notes.push(format!("line {line}: the service {name} is left out: {why:#}"));
+                notes.push(format!("line {line}: the service {name} is skipped: {why:#}"));
             }
         }
     }
@@ -260,7 +260,7 @@ fn left_out(root: &Part) -> Vec<String> {
         }
         if let ("networks", [_, (_, second), ..]) = (kind, all) {
             notes.push(format!(
-                "line {}: the networks become one, in which all services reach each other",
+                "line {}: the networks are merged into one, in which all services can reach each other",
                 second.line
             ));
         }
@@ -282,20 +282,20 @@ fn left_out(root: &Part) -> Vec<String> {
                 let instead = if *kind == "networks" {
                     "all services share one network"
                 } else {
-                    "it becomes a directory"
+                    "the volume becomes a directory"
                 };
                 let (kind, setting) = (kind.trim_end_matches('s'), setting.join("."));
                 notes.push(format!(
-                    "line {line}: of the {kind} {name}, this is left out: {setting}; {instead}"
+                    "line {line}: the setting {setting} of the {kind} {name} is ignored; {instead}"
                 ));
             }
-            ["include"] => notes.push(format!("line {line}: include is left out; {ONE_FILE}")),
-            _ => notes.push(format!("line {line}: {path} is left out")),
+            ["include"] => notes.push(format!("line {line}: include is ignored; {ONE_FILE}")),
+            _ => notes.push(format!("line {line}: {path} is ignored")),
         }
     }
     let settings = settings.into_iter().map(|(key, mut places)| {
         places.dedup();
-        format!("{key} is left out of {}", places.join(", "))
+        format!("{key} is ignored in {}", places.join(", "))
     });
     settings.chain(notes).collect()
 }
@@ -478,8 +478,8 @@ fn prepare(found: &mut Found, project: &Project, services: &[Service], options: 
         sources.into_iter().partition(|source| Path::new(source).starts_with(&project.volumes));
     if !data.is_empty() {
         found.steps.push(format!(
-            "Mount storage that moves with the services, or that all nodes share, at {}, with the folders {}, \
-             and copy the data of the volumes there",
+            "Mount storage that moves with the services, or that all nodes share, at {}, with the \
+             directories {}, and copy the volumes' data there",
             project.volumes.display(),
             data.join(", ")
         ));
@@ -490,7 +490,7 @@ fn prepare(found: &mut Found, project: &Project, services: &[Service], options: 
     let files: BTreeSet<&str> = files.chain(env_files).chain(own).collect();
     if !files.is_empty() {
         let files: Vec<&str> = files.into_iter().collect();
-        found.steps.push(format!("Have the same on every node: {}", files.join(", ")));
+        found.steps.push(format!("Make these paths identical on every node: {}", files.join(", ")));
     }
     let ids: Vec<String> = services.iter().map(|service| id(project, &service.name)).collect();
     for id in ids {

@@ -106,7 +106,7 @@ fn statements<'a>(
             part = next.trim();
             if is_comment && !part.is_empty() && !part.starts_with('#') {
                 let why = "the comment before it ends with a backslash";
-                found.notes.push(format!("line {number}: the line is left out: {why}"));
+                found.notes.push(format!("line {number}: the line is skipped: {why}"));
             }
         }
         text.push_str(part);
@@ -114,7 +114,7 @@ fn statements<'a>(
             continue;
         }
         count += 1;
-        ensure!(count <= COMMANDS_MAX, "it has more than {COMMANDS_MAX} statements");
+        ensure!(count <= COMMANDS_MAX, "the file has more than {COMMANDS_MAX} statements");
         match split(&text, Hash::Comment) {
             Ok(words) => all.push(Statement { line, words }),
             Err(why) => {
@@ -240,9 +240,10 @@ impl Reader<'_> {
                         "property",
                     ];
                     let hint = cli_tools::checks::hint(other, common.into_iter());
-                    ensure!(hint.is_empty(), "this is not a statement{hint}");
+                    ensure!(hint.is_empty(), "unknown statement{hint}");
                     bail!(
-                        "this is not supported; use the verb of 'systole' for it, or 'systole edit'"
+                        "this statement is not supported; use the equivalent 'systole' command, or \
+                         'systole edit'"
                     )
                 }
             }

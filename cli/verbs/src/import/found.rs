@@ -106,7 +106,7 @@ impl Found {
         words: &[String],
         read: impl FnOnce(&mut Found, &mut Words<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        ensure!(words.len() <= WORDS_MAX, "it has more than {WORDS_MAX} words");
+        ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
         self.whole(line, |found| {
             let mut words = Words::new(words);
             read(found, &mut words)?;
@@ -117,7 +117,7 @@ impl Found {
     /// Warns that the statement starting with these words is skipped.
     pub(super) fn left_out(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
         let begin: Vec<String> = begin.iter().map(|word| shown(word)).collect();
-        self.notes.push(format!("line {line}: '{} …' is left out: {why:#}", begin.join(" ")));
+        self.notes.push(format!("line {line}: '{} …' is skipped: {why:#}", begin.join(" ")));
     }
 
     /// Adds a warning about the current statement.
@@ -155,7 +155,7 @@ impl Found {
         let seconds = TIME_MAX.as_secs();
         ensure!(
             self.started.elapsed() < TIME_MAX,
-            "importing it takes more than {seconds} seconds; split it into several files"
+            "the import takes more than {seconds} seconds; split the input into several files"
         );
         Ok(())
     }
@@ -169,7 +169,7 @@ impl Found {
             if !lost.is_empty() {
                 let lost = lost.join(", ");
                 self.note(&format!(
-                    "the new definition of {id} removes what the cluster has for it: {lost}"
+                    "the new definition of {id} removes these existing settings: {lost}"
                 ));
             }
             // The members were moved here first; put them after the other children.
@@ -327,7 +327,7 @@ impl Found {
     pub(super) fn ensure_new(&self, id: &str) -> anyhow::Result<()> {
         match self.find(id) {
             None => Ok(()),
-            Some(known) if self.is_new(known.id()) => bail!("'{id}' is described twice"),
+            Some(known) if self.is_new(known.id()) => bail!("'{id}' is defined twice"),
             Some(known) => bail!(
                 "the cluster already has the {} '{id}'; change or delete that, or use another id",
                 known.name()
@@ -406,7 +406,7 @@ impl Found {
             Some(known) if self.replaces => known,
             Some(_) => bail!("this fencing level already exists"),
             None => {
-                let name = target.first().context("it has no target")?.1;
+                let name = target.first().context("the fencing level has no target")?.1;
                 let own = self.free_id(&format!("fl-{name}-{index}"));
                 self.define(section, "fencing-level", if id.is_empty() { &own } else { id })?
             }

@@ -145,7 +145,7 @@ fn without_prompts(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<Strin
         return text.to_owned();
     }
     if hash_is_prompt && let Some(at) = text.lines().position(|line| after_hash(line).is_some()) {
-        let why = "as the file has no other commands";
+        let why = "because the file has no other commands";
         notes.push(format!("line {}: '#' is read as a prompt, not as a comment, {why}", at + 1));
     }
     let (mut out, mut is_continued, mut in_output) = (String::new(), false, false);
@@ -160,7 +160,8 @@ fn without_prompts(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<Strin
         };
         if input.is_none() && !in_output {
             notes.push(format!(
-                "line {number}: the text up to the next command is left out as output, as it has no prompt"
+                "line {number}: the text up to the next command has no prompt, so it is skipped as command \
+                 output"
             ));
         }
         in_output = input.is_none() || (in_output && line.trim().is_empty());

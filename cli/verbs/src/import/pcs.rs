@@ -48,7 +48,7 @@ pub(super) fn read(found: &mut Found, text: &str, agents: &mut Agents) -> anyhow
 }
 
 fn unsupported() -> anyhow::Result<()> {
-    bail!("this is not supported; use the verb of 'systole' for it, or pcs itself")
+    bail!("this command is not supported; use the equivalent 'systole' command, or pcs itself")
 }
 
 fn command(
@@ -102,7 +102,7 @@ fn command(
         }
         ("property", "unset") => {
             let names = words.take_while(|word| !is_pair(word));
-            ensure!(!names.is_empty(), "the name of the property is missing");
+            ensure!(!names.is_empty(), "the property name is missing");
             found.properties.extend(names.iter().map(|name| format!("{name}=")));
             Ok(())
         }
@@ -127,7 +127,7 @@ fn command(
 fn required_pairs(words: &mut Words<'_>) -> anyhow::Result<Vec<String>> {
     let pairs = words.pairs()?;
     words.end()?;
-    ensure!(!pairs.is_empty(), "it sets nothing");
+    ensure!(!pairs.is_empty(), "the command sets no options");
     Ok(pairs)
 }
 
@@ -137,7 +137,7 @@ fn defaults(found: &mut Found, words: &mut Words<'_>, section: &str) -> anyhow::
         words.accept("update");
         ensure!(
             found.doc.node(parent).children().count() < 2,
-            "there are several sets of defaults; name one with 'defaults set update ID'"
+            "there are several sets of defaults; specify one with 'defaults set update ID'"
         );
         let pairs = required_pairs(words)?;
         return match found.doc.node(parent).children().next().map(Node::id) {

@@ -109,7 +109,7 @@ fn each(
 
 fn left_out(found: &mut Found, line: &Line, why: &str) {
     let begun = line.text.split_whitespace().take(4).collect::<Vec<_>>().join(" ");
-    found.notes.push(format!("line {}: '{begun} …' is left out: {why}", line.number));
+    found.notes.push(format!("line {}: '{begun} …' is skipped: {why}", line.number));
 }
 
 /// Formats `NAME=VALUE` in CIB syntax.
@@ -154,7 +154,7 @@ fn setting(line: &Line) -> anyhow::Result<String> {
         (name, value) if !value.is_empty() && !name.contains('=') => Ok(format!("{name}={value}")),
         _ => {
             let found = pairs(&line.text)?.into_iter().next().filter(|pair| !pair.ends_with('='));
-            found.context("it has no value")
+            found.context("the value is missing")
         }
     }
 }
@@ -177,7 +177,7 @@ fn levels(found: &mut Found, line: &Line) -> anyhow::Result<()> {
         let text = level.text.strip_prefix("Level ").unwrap_or(&level.text);
         let parts = text.split_once(" - ").or_else(|| text.split_once(": "));
         let (index, devices) =
-            parts.with_context(|| format!("line {}: this is not a level", level.number))?;
+            parts.with_context(|| format!("line {}: invalid fencing level", level.number))?;
         found.level("", &target, index, &devices.replace(' ', ","))?;
     }
     Ok(())
@@ -208,7 +208,7 @@ fn agent(
     };
     let (id, value) = line.split().1.split_once(" (").unwrap_or((line.split().1, ""));
     let value = value.strip_prefix(name).and_then(|text| text.strip_prefix('=')?.strip_suffix(')'));
-    let value = value.or_else(|| below(name)).with_context(|| format!("it has no {name}"))?;
+    let value = value.or_else(|| below(name)).with_context(|| format!("{name} is missing"))?;
     let new = found.define(parent, element, id)?;
     found.set(new, &[(name, value), ("description", below("description").unwrap_or_default())]);
     for part in &line.inner {

@@ -90,7 +90,7 @@ pub(super) fn follow(
         (next, count) = (next + 1, count + 1);
         ensure!(
             count <= COMMANDS_MAX,
-            "it has more than {COMMANDS_MAX} commands with its loops unrolled"
+            "the script has more than {COMMANDS_MAX} commands with its loops unrolled"
         );
         let is_conditional = match command.joint {
             Joint::Sequence => false,
@@ -142,8 +142,8 @@ impl Shell {
     /// The reason, if any, why a command at this point cannot be imported.
     fn obstacle(&self, is_conditional: bool) -> Option<&'static str> {
         let in_block = self.blocks.last().is_some_and(|block| block.is_conditional);
-        let block = "it is in a condition, a function or a loop that only a shell can evaluate";
-        let joint = "whether it runs depends on the result of the command before it";
+        let block = "the command is in a condition, a function or a loop that only a shell can evaluate";
+        let joint = "the command depends on the exit status of the previous command";
         self.ended.or(in_block.then_some(block)).or(is_conditional.then_some(joint))
     }
 
@@ -265,7 +265,7 @@ impl Shell {
             "set" | "true" | ":" => return Ok(None),
             "exit" => {
                 if obstacle.is_none() {
-                    self.ended = Some("it comes after 'exit'");
+                    self.ended = Some("the command comes after 'exit'");
                 }
                 return Ok(None);
             }
@@ -273,7 +273,7 @@ impl Shell {
                 let is_loop = |block: &Block| block.end == "done";
                 let from = self.blocks.iter().rposition(is_loop).unwrap_or(self.blocks.len());
                 self.blocks[from..].iter_mut().for_each(|block| block.is_conditional = true);
-                anyhow::bail!("the rest of its loop is not imported");
+                anyhow::bail!("the rest of the loop is not imported");
             }
             "read" | "unset" => {
                 let names = arguments.iter().filter_map(|word| bare(word));
@@ -282,7 +282,7 @@ impl Shell {
             "source" | "." | "eval" => self.variables.known.clear(),
             _ => {}
         }
-        let foreign = || anyhow!("it is not a command of {program}");
+        let foreign = || anyhow!("not a {program} command");
         self.variables.had_braces = false;
         let begin = self.variables.fields(&words[..1])?;
         if begin

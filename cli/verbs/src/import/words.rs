@@ -148,7 +148,7 @@ pub(super) fn split(text: &str, hash: Hash) -> anyhow::Result<Vec<String>> {
             }
             (None, _) if c.is_ascii_whitespace() => {
                 words.extend(word.take());
-                ensure!(words.len() <= WORDS_MAX, "it has more than {WORDS_MAX} words");
+                ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
             }
             _ => word.get_or_insert_default().push(c),
         }

@@ -191,7 +191,8 @@ impl Size {
         (self.parts, self.bytes) = (self.parts + parts, self.bytes + bytes);
         ensure!(
             self.parts <= PARTS_MAX && self.bytes <= BYTES_MAX,
-            "line {line}: it is too large: more than {PARTS_MAX} keys and values or {} MiB, with its aliases expanded",
+            "line {line}: the file is too large: more than {PARTS_MAX} keys and values or {} MiB, with its \
+             aliases expanded",
             BYTES_MAX >> 20
         );
         Ok(())
@@ -229,7 +230,7 @@ impl Open {
         };
         let Some((key, line)) = self.key.take() else {
             let Value::Text(key) = part.value else {
-                bail!("line {}: a key has to be a text", part.line)
+                bail!("line {}: a key must be a string", part.line)
             };
             self.key = Some((key, part.line));
             return Ok(());
@@ -245,7 +246,7 @@ impl Open {
         if key != "<<" {
             if !self.written.insert(key.clone()) {
                 notes.push(format!(
-                    "line {line}: the key {key} is repeated; its earlier value is left out"
+                    "line {line}: the key {key} is repeated; its earlier value is ignored"
                 ));
             }
             part.line = line;
@@ -325,7 +326,7 @@ fn is_reset(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> bool {
         // Relevant only when files are merged.
         "override" => {}
         "reset" => notes
-            .push(format!("line {line}: the value with the tag !reset is left out, as in Compose")),
+            .push(format!("line {line}: the value with the tag !reset is omitted, as in Compose")),
         other => notes.push(format!("line {line}: the tag !{other} is ignored")),
     }
     tag.suffix == "reset"
@@ -357,7 +358,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
     let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::<usize, (Part, Size)>::new());
     let (mut total, mut root) = (Size::default(), None::<Part>);
     for event in Parser::new_from_str(text) {
-        let (event, span) = event.context("it is not valid YAML")?;
+        let (event, span) = event.context("the file is not valid YAML")?;
         let line = span.start.line();
         let too_deep =
             || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
@@ -368,7 +369,8 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
                 if root.is_some() =>
             {
                 notes.push(format!(
-                    "line {line}: the YAML documents after the first are left out; merge them with 'docker compose config'"
+                    "line {line}: the YAML documents after the first are ignored; merge them with 'docker \
+                     compose config'"
                 ));
                 break;
             }
@@ -388,7 +390,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
                 continue;
             }
             Event::SequenceEnd | Event::MappingEnd => {
-                let done = open.pop().context("a list or map has not begun")?;
+                let done = open.pop().context("unexpected end of a list or map")?;
                 (done.anchor, done.part, done.is_reset)
             }
             Event::Scalar(text, style, anchor, tag) => {
@@ -420,7 +422,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
             None => root = Some(part),
         }
     }
-    root.context("it is empty")
+    root.context("the file is empty")
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub(super) enum Answer {
 impl Question {
     pub(super) fn title(&self) -> String {
         match self {
-            Question::Explain(resource) => format!("Why {resource} is where it is"),
+            Question::Explain(resource) => format!("Placement of {resource}"),
             Question::Predict(order) | Question::CarryOut(order, _) => order.to_string(),
         }
     }

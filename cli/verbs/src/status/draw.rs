@@ -61,7 +61,7 @@ fn window(rows: Rows, height: usize, around: usize) -> Rows {
 
 fn list(screen: &Screen) -> (Line<'static>, Rows) {
     let Some((first, lines)) = screen.lines() else {
-        let text = if screen.lost.is_some() { "" } else { " Asking the cluster" };
+        let text = if screen.lost.is_some() { "" } else { " Querying the cluster" };
         return (bold("Cluster".to_owned()), vec![Line::raw(text)]);
     };
     let filter = match screen.filter.is_empty() {

@@ -19,19 +19,19 @@ pub(super) enum Wish {
 
 /// Keys that act on the selected line, each with its hint label and description.
 pub(super) const ACTIONS: [(char, &str, &str); 6] = [
-    ('e', "explain", "Why a resource is where it is, or the state of a node"),
-    ('m', "move", "Move a resource, or let the cluster choose its node again"),
+    ('e', "explain", "Explain a resource's placement or a node's state"),
+    ('m', "move", "Move a resource, or clear its move and ban constraints"),
     ('r', "restart", "Restart a resource"),
     ('c', "clean up", "Clear failures, and probe again"),
-    ('s', "standby", "Put a node into standby, or end it"),
-    ('M', "maintenance", "Put a node into maintenance, or end it"),
+    ('s', "standby", "Toggle standby for a node"),
+    ('M', "maintenance", "Toggle maintenance for a node"),
 ];
 
 const OTHERS: [(&str, &str); 5] = [
     ("Up, Down, PgUp, PgDn, Home, End", "Select a line, or scroll"),
     ("Enter", "The same as 'e'"),
-    ("/", "Show only lines that contain a text; Esc shows all again"),
-    ("Esc", "Close what is open"),
+    ("/", "Filter lines by text; Esc clears the filter"),
+    ("Esc", "Close the current dialog"),
     ("q, Ctrl-C", "Quit"),
 ];
 
@@ -154,7 +154,7 @@ impl Screen {
         // A user who is typing must not confirm an action by accident.
         match self.over {
             Over::Nothing => self.over = Over::Text { title, text, scroll: 0, order },
-            _ => self.message = format!("{title}: there is an answer; ask again to see it"),
+            _ => self.message = format!("{title}: the result is ready; repeat the command to see it"),
         }
     }
 
@@ -272,8 +272,8 @@ impl Screen {
         let subject = self.subject();
         if !keys(&subject).contains(&key) {
             self.message = match ACTIONS.iter().find(|action| action.0 == key) {
-                Some((_, name, _)) => format!("'{name}' is for another kind of line"),
-                None => format!("'{key}' does nothing; '?' shows the keys"),
+                Some((_, name, _)) => format!("'{name}' does not apply to the selected line"),
+                None => format!("'{key}' is not bound; '?' shows the keys"),
             };
             return None;
         }
@@ -316,7 +316,7 @@ impl Screen {
 
     fn ask(&mut self, question: Question) -> Option<Wish> {
         if let Some(asked) = &self.asked {
-            self.message = format!("Wait until this is done: {}", asked.title());
+            self.message = format!("Another request is in progress: {}", asked.title());
             return None;
         }
         self.asked = Some(question.clone());
@@ -331,17 +331,17 @@ impl Screen {
             |node: &Node| Order::Move { resource: resource.to_owned(), node: node.name.clone() };
         let anywhere = Order::Clear { resource: resource.to_owned() };
         let orders = nodes.map(to).chain([anywhere]).collect();
-        Over::Choice { title: format!("Where {resource} runs"), orders, selected: 0 }
+        Over::Choice { title: format!("Choose a node for {resource}"), orders, selected: 0 }
     }
 
     /// The warning shown while disconnected.
     pub(super) fn warning(&self) -> Vec<String> {
         let Some((since, reason)) = &self.lost else { return Vec::new() };
         let shown = match self.status {
-            Some(_) => " This is what was known then.",
+            Some(_) => " Showing the last known state.",
             None => "",
         };
-        let text = format!("! No answer since {since}: {reason}. Trying again.{shown}");
+        let text = format!("! No response since {since}: {reason}. Retrying.{shown}");
         let mut rows = wrapped(&text, self.width());
         rows.truncate(WARNING_ROWS);
         rows
@@ -374,7 +374,7 @@ fn help() -> Over {
     let line = |(keys, about)| format!("{keys:<33} {about}\n");
     let text: String = actions.chain(others).map(line).collect();
     let text =
-        format!("{text}\nNothing is changed before you have seen the effects and pressed 'y'.");
+        format!("{text}\nNothing is changed until you have reviewed the effects and pressed 'y'.");
     Over::Text { title: "Keys".to_owned(), text, scroll: 0, order: None }
 }
 

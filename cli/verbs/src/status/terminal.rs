@@ -41,7 +41,7 @@ struct Alive(SyncSender<Event>);
 impl Drop for Alive {
     fn drop(&mut self) {
         if thread::panicking() {
-            let _ = self.0.send(Event::Broken("an internal error, see above".to_owned()));
+            let _ = self.0.send(Event::Broken("internal error, see above".to_owned()));
         }
     }
 }
@@ -63,7 +63,7 @@ impl Drop for UnderWay {
     fn drop(&mut self) {
         let left = self.0.take().filter(|(_, thread)| !thread.is_finished());
         if let Some((title, thread)) = left {
-            complain!("Waiting until this is done: {title}");
+            complain!("Waiting for the action to finish: {title}");
             let _ = thread.join();
         }
     }
@@ -95,12 +95,12 @@ pub(super) fn run() -> anyhow::Result<()> {
         show(&mut terminal, screen, &sender, &events, &mut order)
     };
     // From here on, Ctrl-C ends the program as usual.
-    signals.thread_unblock().context("cannot take signals")?;
+    signals.thread_unblock().context("cannot unblock signals")?;
     drop(events);
     drop(order);
     match ended? {
         // Re-raise the signal to get its default action.
-        Some(signal) => raise(signal).context("cannot end"),
+        Some(signal) => raise(signal).context("cannot re-raise the signal"),
         None => Ok(()),
     }
 }
@@ -156,7 +156,7 @@ fn read_keys(events: &SyncSender<Event>) {
             Ok(Input::Key(key)) => Event::Key(key),
             Ok(Input::Resize(width, height)) => Event::Size(Size { width, height }),
             Ok(_) => continue,
-            Err(error) => Event::Broken(format!("no keys can be read: {error}")),
+            Err(error) => Event::Broken(format!("cannot read keyboard input: {error}")),
         };
         let is_over = matches!(event, Event::Broken(_));
         if events.send(event).is_err() || is_over {
@@ -199,7 +199,7 @@ fn follow_once(events: &SyncSender<Event>) -> anyhow::Result<()> {
             // Debounce further changes.
             Ok(()) => thread::sleep(SETTLE),
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => bail!("the daemon has ended"),
+            Err(RecvTimeoutError::Disconnected) => bail!("the daemon exited"),
         }
     }
 }

@@ -72,7 +72,7 @@ fn statement(text: &str) -> anyhow::Result<(&str, Written, &str)> {
     let is_valid = name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c));
     ensure!(
         is_valid && !name.is_empty(),
-        "this is not NAME=VALUE; a name has letters, digits, '_', '.' and '-'"
+        "expected NAME=VALUE; a name consists of letters, digits, '_', '.' and '-'"
     );
     let Some(value) = rest.strip_prefix(['=', ':']) else {
         return Ok((name, Written::Nothing, rest));

@@ -30,8 +30,8 @@ impl Service {
         if value.contains(['\n', '\r']) {
             let service = &self.name;
             self.notes.push(format!(
-                "line {line}: of the service {service}, the variable {name} is left out, as its value \
-                 has several lines; put that into a file, with 'secrets'"
+                "line {line}: the variable {name} of the service {service} is skipped because its value \
+                 spans several lines; put the value in a file and use 'secrets'"
             ));
             return None;
         }
@@ -54,7 +54,7 @@ impl Service {
             if Path::new(&path).try_exists().is_ok_and(|exists| !exists) {
                 if !is_optional {
                     self.notes.push(format!(
-                        "line {}: {path} cannot be read, as it does not exist; the service does not start without it",
+                        "line {}: {path} does not exist; the service does not start without it",
                         item.line
                     ));
                     paths.push(path);
@@ -83,7 +83,7 @@ impl Service {
             // Values from 'environment' come last and take precedence.
             self.environment.splice(0..0, values);
             self.notes.push(format!(
-                "line {}: the values in {} are copied, as the container engine does not understand their \
+                "line {}: the values in {} are copied because the container engine does not support their \
                  quotes, comments or variables; import the file again after changes",
                 part.line,
                 paths.join(", ")
@@ -93,7 +93,7 @@ impl Service {
         for path in paths {
             ensure!(
                 self.option(&format!("--env-file={path}")),
-                "the name of its env_file has blanks"
+                "its env_file name contains whitespace"
             );
             self.env_files.push(path);
         }

@@ -128,7 +128,7 @@ pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
     let Some(given) = given.filter(|given| given.text() != Some("")) else { return Ok(1) };
     let text = given.text().filter(|text| text.bytes().all(|c| c.is_ascii_digit()));
     let text = text.with_context(|| {
-        format!("line {}: the number of replicas is not a whole number", given.line)
+        format!("line {}: the number of replicas is not a non-negative integer", given.line)
     })?;
     Ok(text.parse().unwrap_or(u32::MAX))
 }
@@ -139,9 +139,9 @@ impl Service {
     pub(super) fn read(project: &Project, name: &str, part: &Part) -> anyhow::Result<Service> {
         let text = |key: &str| part.get(key).and_then(Part::text).filter(|text| !text.is_empty());
         let image = text("image").context(
-            "it has no image; build one, push it to a registry that all nodes reach, and name it",
+            "it has no image; build one, push it to a registry that all nodes can reach, and set 'image'",
         )?;
-        ensure!(arrives(image), "the name of its image has blanks or wildcards");
+        ensure!(arrives(image), "its image name contains whitespace or wildcards");
         ensure!(part.get("extends").is_none(), "'extends' is not supported; use 'compose config'");
         let mut service = Service {
             name: name.to_owned(),
@@ -190,14 +190,14 @@ impl Service {
             let program = words.remove(0);
             ensure!(
                 self.option(&format!("--entrypoint={program}")),
-                "the program of its entrypoint has blanks in its name, which the agent cannot pass on; give \
-                 it another name in the image"
+                "its entrypoint's program name contains whitespace, which the agent cannot pass to the \
+                 container; rename the program in the image"
             );
         }
         ensure!(
             words.iter().all(|word| arrives(word)),
-            "its command has words with blanks or wildcards, which the agent cannot pass on; put it into a \
-             script in the image or in a volume"
+            "its command has arguments with whitespace or wildcards, which the agent cannot pass to the \
+             container; put the command in a script in the image or in a volume"
         );
         self.command = words.join(" ");
         Ok(())
@@ -217,7 +217,8 @@ impl Service {
         if ["ipc", "network_mode", "pid"].contains(&key) {
             let text = value.text().unwrap_or_default();
             let is_shared = text.starts_with("service:") || text.starts_with("container:");
-            ensure!(!is_shared, "its {key} is that of another container, which may run elsewhere");
+            ensure!(!is_shared, "its {key} is shared with another container, which may run on a different \
+                node");
         }
         if let Some(option) = find(&VALUES) {
             let text = value.text().filter(|text| !text.is_empty());
@@ -235,8 +236,8 @@ impl Service {
                 value.accept();
                 self.is_built = true;
                 self.notes.push(format!(
-                    "line {}: the image {} is built here; build it on every node, or push it to a registry \
-                     that all nodes reach",
+                    "line {}: the image {} is built locally; build it on every node, or push it to a \
+                     registry that all nodes can reach",
                     value.line, self.image
                 ));
             }
@@ -372,13 +373,13 @@ impl Service {
         };
         let Some(source) = source else {
             self.notes.push(format!(
-                "line {}: the volume {target} of {} has no name, so what is in it is lost whenever the \
+                "line {}: the volume {target} of {} has no name, so its contents are lost whenever the \
                  container stops",
                 part.line, self.name
             ));
             return Ok(true);
         };
-        ensure!(!source.is_empty(), "nothing says what is mounted at {target}");
+        ensure!(!source.is_empty(), "the mount at {target} has no source");
         let mut source = match source.starts_with(['/', '.', '~']) || value("type") == "bind" {
             true => absolute(&project.folder, source),
             false => project.volumes.join(source).display().to_string(),

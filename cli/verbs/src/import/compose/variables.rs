@@ -40,7 +40,7 @@ impl Variables {
         self.spent.set(self.spent.get() + bytes);
         ensure!(
             self.spent.get() <= BYTES_MAX,
-            "it is too large: its variables and the files with them add more than {} MiB",
+            "the file is too large: its variables and env files add more than {} MiB",
             BYTES_MAX >> 20
         );
         Ok(())
@@ -65,7 +65,8 @@ impl Variables {
         reader.text(0, true).with_context(|| place.to_owned())?;
         for name in reader.missing {
             if self.missing.borrow_mut().insert(name.to_owned()) {
-                notes.push(format!("{place}: the variable {name} has no value; set it in a file .env beside this one"));
+                notes.push(format!("{place}: the variable {name} has no value; set it in a .env file in \
+                    the same directory"));
             }
         }
         Ok(reader.out)
@@ -139,7 +140,8 @@ impl<'a> Interpolation<'a> {
     /// Reads what follows `${`.
     fn braced(&mut self, depth: usize, is_used: bool) -> anyhow::Result<()> {
         ensure!(depth <= DEPTH_MAX, "variables are nested more than {DEPTH_MAX} deep");
-        let invalid = "'${' begins no valid variable, such as ${NAME} or ${NAME:-default}; write '$$' for a dollar sign";
+        let invalid = "'${' does not start a valid variable, such as ${NAME} or ${NAME:-default}; write \
+            '$$' for a dollar sign";
         let name = self.name();
         ensure!(!name.is_empty(), invalid);
         if self.eat('}') {

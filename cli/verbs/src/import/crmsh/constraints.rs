@@ -46,7 +46,7 @@ pub(super) fn location(found: &mut Found, words: &mut Words<'_>) -> anyhow::Resu
         rules::read(found, words, new)?;
     }
     words.end()?;
-    ensure!(count > 0, "it has neither 'SCORE: NODE' nor a rule");
+    ensure!(count > 0, "the constraint has neither 'SCORE: NODE' nor a rule");
     Ok(())
 }
 
@@ -133,7 +133,7 @@ fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> 
             _ if closer == Some(token) && current.is_some() => {
                 (current, closer, sequential, require_all) = (None, None, true, true);
             }
-            "(" | "[" | ")" | "]" => bail!("its brackets are empty or do not match"),
+            "(" | "[" | ")" | "]" => bail!("the brackets are empty or do not match"),
             _ if token.contains('=') => {
                 let flag = token.split_once('=').filter(|_| is_flag(token));
                 let flag = flag.and_then(|(name, value)| Some((name, parse_bool(value)?)));
@@ -176,8 +176,8 @@ fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> 
             }
         }
     }
-    ensure!(closer.is_none(), "its brackets do not match");
-    ensure!(count > 0, "it names no resources");
+    ensure!(closer.is_none(), "the brackets do not match");
+    ensure!(count > 0, "no resources are specified");
     Ok(())
 }
 
@@ -190,7 +190,7 @@ pub(super) fn topology(found: &mut Found, words: &mut Words<'_>) -> anyhow::Resu
     let section = found.section("fencing-topology");
     let has_levels =
         found.doc.node(section).children().any(|level| !found.replaces || found.is_new(level.id()));
-    ensure!(!has_levels, "there is a fencing topology already");
+    ensure!(!has_levels, "a fencing topology is already defined");
     let mut named = BTreeSet::new();
     while words.peek().is_some() {
         let nodes = found.node_names();

@@ -62,7 +62,7 @@ pub(super) fn node(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<(
     let (name, kind) = word.split_once(':').unwrap_or((word, ""));
     ensure!(
         ["", "member", "normal", "remote", "ping"].contains(&kind),
-        "'{}' is not a type of node",
+        "'{}' is not a node type",
         shown(kind)
     );
     if words.peek().is_none() {
@@ -98,7 +98,7 @@ pub(super) fn options(
         let own = found.set_properties(pairs);
         if !own.is_empty() {
             found.note(&format!(
-                "not imported, as the cluster sets them itself: {}",
+                "not imported because the cluster sets them automatically: {}",
                 own.join(", ")
             ));
         }
@@ -121,7 +121,7 @@ pub(super) fn options(
         let old = found.doc.node(block).child("rule").map(Node::id);
         ensure!(
             old.is_some() || found.doc.node(block).child("nvpair").is_none(),
-            "the rule would also restrict the options that {id} has already; give it an id of its own"
+            "the rule would also restrict the existing options of {id}; use a separate id"
         );
         old.into_iter().for_each(|old| found.doc.detach(old));
         let rule = rules::read(found, words, block)?;

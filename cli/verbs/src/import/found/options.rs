@@ -133,7 +133,7 @@ impl Found {
         let Some(info) = &self.info else { return };
         for name in self.nodes.iter().collect::<BTreeSet<_>>() {
             if let Err(error) = node::id(&self.doc, info, name) {
-                self.notes.push(format!("this cluster lacks a node of the file: {error:#}"));
+                self.notes.push(format!("the file refers to a node that is not in this cluster: {error:#}"));
             }
         }
     }
@@ -195,8 +195,8 @@ impl Found {
                 None => {
                     self.doc.detach(pair);
                     self.notes.push(format!(
-                        "the file hides the value of {name} of {owner}; set it with 'systole resource \
-                         update {owner} {name}=…'"
+                        "the value of {name} of {owner} is redacted in the file; set it with 'systole \
+                         resource update {owner} {name}=…'"
                     ));
                 }
             }

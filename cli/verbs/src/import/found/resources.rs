@@ -122,7 +122,7 @@ impl Found {
             self.move_to(section, other, None);
             let id = self.doc.node(other).attr("id").unwrap_or_default().to_owned();
             self.note(&format!(
-                "{id} is no longer a member of {name}; it is kept as a resource of its own"
+                "{id} is no longer a member of {name}; it is kept as a standalone resource"
             ));
         }
         Ok(())

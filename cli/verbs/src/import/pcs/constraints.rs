@@ -65,7 +65,7 @@ fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
         let outer = around.find(|node| matches!(node.name(), "clone" | "master" | "bundle"));
         if let Some(outer) = outer.filter(|_| !flags.force && new.name() != "rsc_ticket") {
             let name = outer.attr("id").unwrap_or_default();
-            bail!("{id} is part of the {} {name}; name that instead, or add --force", outer.name());
+            bail!("{id} is part of the {} {name}; specify that resource instead, or add --force", outer.name());
         }
     }
     if flags.force || new.attr("node").is_some() {
@@ -78,7 +78,7 @@ fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
         .find(|other| other.name() == new.name() && essence(*other) == own)
     {
         Some(other) => {
-            bail!("it duplicates the constraint {}", other.attr("id").unwrap_or_default())
+            bail!("the constraint duplicates the constraint {}", other.attr("id").unwrap_or_default())
         }
         None => Ok(()),
     }
@@ -184,7 +184,7 @@ fn preference(
         let old = found.doc.node(old);
         if !found.is_new(old.id()) && !old.attrs().eq(found.doc.node(new).attrs()) {
             let name = old.attr("id").unwrap_or_default();
-            found.note(&format!("it replaces the cluster's constraint {name}, as in pcs"));
+            found.note(&format!("the new constraint replaces the cluster's constraint {name}, as in pcs"));
         }
     }
     Ok(new)
@@ -230,7 +230,7 @@ fn order(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
     let group = |id| found.find(id)?.parent().filter(|parent| parent.name() == "group");
     ensure!(
         group(first).is_none() || group(first) != group(then),
-        "{first} and {then} are in one group, which orders them already"
+        "{first} and {then} are in the same group, which already orders them"
     );
     let suffix = value_of(&options, "kind").or(value_of(&options, "score")).unwrap_or("mandatory");
     let new = constraint(found, "order", &options, &format!("order-{first}-{then}-{suffix}"))?;

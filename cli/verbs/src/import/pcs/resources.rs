@@ -94,7 +94,7 @@ pub(super) fn create(
     let places = [cloning.is_some(), bundle.is_some(), group.is_some()];
     ensure!(
         places.iter().filter(|is| **is).count() < 2,
-        "only one of clone, bundle and group is possible"
+        "only one of clone, bundle and group is allowed"
     );
     ensure!(position.is_none() || group.is_some(), "--before and --after need --group");
     // pcs 0.9 gives the meta attributes to the master resource.
@@ -170,8 +170,8 @@ fn default_operations(
         if !has(found, "monitor") {
             let id = found.doc.node(resource).attr("id").unwrap_or_default().to_owned();
             found.note(&format!(
-                "{id} is monitored every 10 seconds: the file does not say how often, and this machine has no \
-                 metadata of {agent} with a default"
+                "{id} is monitored every 10 seconds: the file specifies no interval, and this machine has \
+                 no metadata of {agent} with a default"
             ));
             operation(found, resource, "monitor", &["interval=10s".to_owned()])?;
         }
@@ -219,7 +219,7 @@ pub(super) fn update(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result
     }
     let resource = found.resource(id)?;
     if matches!(resource.name(), "clone" | "master") {
-        ensure!(parts.operations.is_empty(), "a clone has no operations; name the resource in it");
+        ensure!(parts.operations.is_empty(), "a clone has no operations; specify the cloned resource");
         return found.update(
             resource.id(),
             "meta_attributes",
@@ -309,7 +309,7 @@ struct Position {
 impl Position {
     fn of(flags: &mut Flags) -> anyhow::Result<Option<Position>> {
         Ok(match (flags.value("--before")?, flags.value("--after")?) {
-            (Some(_), Some(_)) => bail!("only one of --before and --after is possible"),
+            (Some(_), Some(_)) => bail!("only one of --before and --after is allowed"),
             (Some(neighbor), None) => Some(Position { neighbor, is_after: false }),
             (None, after) => after.map(|neighbor| Position { neighbor, is_after: true }),
         })
@@ -323,7 +323,7 @@ pub(super) fn group(
     flags: &mut Flags,
 ) -> anyhow::Result<()> {
     let (id, ids) = (words.take("the group")?, words.take_while(|_| true));
-    ensure!(!ids.is_empty(), "it names no resources");
+    ensure!(!ids.is_empty(), "no resources are specified");
     add_to_group(found, id, &ids, Position::of(flags)?.as_ref())
 }
 
@@ -347,7 +347,7 @@ fn add_to_group(
     for (at, name) in ids.iter().enumerate() {
         ensure!(!ids[..at].contains(name), "{name} is listed twice");
         let member = primitive(found, name)?;
-        let old = found.doc.node(member).parent().context("it has no parent")?;
+        let old = found.doc.node(member).parent().context("the resource has no parent")?;
         ensure!(matches!(old.name(), "resources" | "group"), "{name} is in a {}", old.name());
         ensure!(old.id() != group || position.is_some(), "{name} is already in the group {id}");
         let old = old.id();
@@ -374,7 +374,7 @@ fn remove_if_empty(found: &mut Found, parent: NodeId) -> anyhow::Result<()> {
     let name = group.attr("id").unwrap_or_default();
     ensure!(
         found.is_new(parent),
-        "it would delete the cluster's group {name}, which has no other member"
+        "the command would delete the cluster's group {name}, which has no other member"
     );
     let outermost = group.parent().filter(|outer| outer.name() != "resources").unwrap_or(group);
     let ids = [name, outermost.attr("id").unwrap_or_default()];
@@ -384,7 +384,7 @@ fn remove_if_empty(found: &mut Found, parent: NodeId) -> anyhow::Result<()> {
     };
     ensure!(
         !ids.into_iter().any(is_used),
-        "it would delete the group {name}, which a constraint or tag refers to"
+        "the command would delete the group {name}, which a constraint or tag refers to"
     );
     found.doc.detach(outermost.id());
     Ok(())
@@ -448,7 +448,7 @@ fn clone(found: &mut Found, inner: NodeId, cloning: Cloning<'_>) -> anyhow::Resu
     }
     let suffix = if kind.ends_with("master") { "master" } else { "clone" };
     let id = id.map_or_else(|| found.free_id(&format!("{name}-{suffix}")), str::to_owned);
-    let old = node.parent().context("it has no parent")?.id();
+    let old = node.parent().context("the resource has no parent")?.id();
     let clone = found.entry("resources", "clone", &id)?;
     found.pairs(clone, "meta_attributes", &Words::new(&meta).pairs()?)?;
     found.move_to(clone, inner, None);
@@ -482,7 +482,7 @@ pub(in crate::import) fn bundle(
     words.end()?;
     let bundle = found.entry("resources", "bundle", id)?;
     found.pairs(bundle, "meta_attributes", &meta)?;
-    let element = found.element(bundle, engine.context("it names no container engine")?, &[]);
+    let element = found.element(bundle, engine.context("no container engine is specified")?, &[]);
     found.set_written(element, &container)?;
     for (outer, own, name, stem, all) in [
         ("network", network, "port-mapping", "port-map", ports),

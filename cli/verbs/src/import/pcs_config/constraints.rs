@@ -72,15 +72,15 @@ fn location(found: &mut Found, line: &Line) -> anyhow::Result<()> {
     let (mut who, mut own) = (text, vec![format!("id={id}")]);
     for (words, sign) in [(" prefers node '", ""), (" avoids node '", "-")] {
         if let Some((before, place)) = text.rsplit_once(words) {
-            let (node, score) = place.split_once("' with score ").context("it has no score")?;
+            let (node, score) = place.split_once("' with score ").context("the constraint has no score")?;
             who = before;
             own.extend([format!("node={node}"), format!("score={sign}{score}")]);
         }
     }
     let pattern = who.split_once("resource pattern '").map(|found| ("rsc-pattern", found));
     let named = pattern.or_else(|| Some(("rsc", who.split_once("resource '")?)));
-    let (kind, (role, name)) = named.context("it names no resource")?;
-    let name = name.strip_suffix('\'').context("the name of its resource has no end")?;
+    let (kind, (role, name)) = named.context("the constraint specifies no resource")?;
+    let name = name.strip_suffix('\'').context("the resource name has no closing quote")?;
     own.push(attribute("role", role.trim_end()));
     let mut conditions: &[Line] = &[];
     for part in &line.inner {
@@ -103,7 +103,7 @@ fn place(
     own.push(format!("{}={}", rsc.0, rsc.1));
     if conditions.is_empty() {
         let has_node = own.iter().any(|text| text.starts_with("node="));
-        ensure!(has_node, "it has neither a node nor a rule");
+        ensure!(has_node, "the constraint has neither a node nor a rule");
         return element(found, section, "rsc_location", &own, &[]).map(drop);
     }
     for (at, rule) in conditions.iter().enumerate() {
@@ -121,7 +121,7 @@ fn place(
 /// Rejects a location constraint on a resource set.
 pub(super) fn no_set() -> anyhow::Result<()> {
     bail!(
-        "pcs does not show all of a location constraint for several resources; add it with 'systole \
+        "pcs does not fully show a location constraint for several resources; add it with 'systole \
          constraint location'"
     )
 }
@@ -154,7 +154,7 @@ fn relation(found: &mut Found, kind: &str, line: &Line) -> anyhow::Result<()> {
         // `[WORD] ID`, or `[WORD] resource 'ID'`.
         let (word, id) = side.rsplit_once(' ').unwrap_or(("", side));
         let word = word.strip_suffix("resource").unwrap_or(word).trim_end();
-        ensure!(!word.contains(' '), "'{side}' is not one resource");
+        ensure!(!word.contains(' '), "'{side}' is not a single resource");
         if !side.is_empty() {
             own.extend([format!("{name}={}", id.trim_matches('\'')), attribute(more, word)]);
         }
@@ -163,7 +163,7 @@ fn relation(found: &mut Found, kind: &str, line: &Line) -> anyhow::Result<()> {
         own.extend(attributes(&part.text)?);
     }
     let has = |name: &str| split(&own).iter().any(|(known, _)| *known == name);
-    ensure!(has(names[0]) && has(names[2]), "it has nothing like '{}'", joint.trim());
+    ensure!(has(names[0]) && has(names[2]), "expected two resources joined by '{}'", joint.trim());
     let section = found.section("constraints");
     element(found, section, kind, &own, &[]).map(drop)
 }
@@ -252,7 +252,7 @@ fn sets_below(found: &mut Found, kind: &str, id: &str, line: &Line) -> anyhow::R
 
 fn sets(found: &mut Found, kind: &str, sets: &[Set]) -> anyhow::Result<()> {
     let parts = sets.split_first().filter(|(_, sets)| !sets.is_empty());
-    let (own, sets) = parts.context("it names no resources")?;
+    let (own, sets) = parts.context("no resources are specified")?;
     let section = found.section("constraints");
     let all: Vec<String> = sets.iter().flat_map(|set| set.members.iter().cloned()).collect();
     let constraint = element(found, section, kind, &own.attributes, &all)?;

@@ -30,7 +30,7 @@ pub(super) fn lines(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<L
         }
         let indent = line.len() - line.trim_start().len();
         close(&mut open, &mut outermost, indent);
-        ensure!(open.len() < DEPTH_MAX, "line {number} is nested too deep");
+        ensure!(open.len() < DEPTH_MAX, "line {number} is nested too deeply");
         let begun = open.last_mut();
         match begun.filter(|line| indent >= line.indent + REST && line.inner.is_empty()) {
             Some(line) => line.add_rest(text, notes),
@@ -63,7 +63,7 @@ impl Line {
             && self.indent + REST + last.len() + next.len() > WIDTH_MIN;
         if let Some(name) = quoted {
             let note = format!(
-                "line {}: the value of {name} is on several lines; check the blanks in it",
+                "line {}: the value of {name} spans several lines; check its whitespace",
                 self.number
             );
             if notes.last() != Some(&note) {
@@ -114,7 +114,7 @@ pub(super) fn words(text: &str) -> anyhow::Result<Vec<String>> {
 
 fn first_word(text: &str) -> anyhow::Result<(String, &str)> {
     if text.starts_with('(') {
-        let end = text.find(')').context("a bracket has no end")?;
+        let end = text.find(')').context("unclosed bracket")?;
         return Ok((text[..=end].to_owned(), &text[end + 1..]));
     }
     let (word, after) = text.split_at(text.find(' ').unwrap_or(text.len()));
@@ -153,8 +153,8 @@ fn unquoted(name: &str, value: &str) -> anyhow::Result<String> {
     let is_bare = |(at, _): (usize, &str)| !inner[..at].ends_with('\\');
     ensure!(
         !inner.match_indices('"').any(is_bare),
-        "the value of {name} has quotation marks in it, so its end is not clear; put a backslash before \
-         each of them in the file"
+        "the value of {name} contains quotation marks, so its end is ambiguous; escape each of them with a \
+         backslash in the file"
     );
     Ok(inner.replace("\\\"", "\""))
 }

@@ -51,7 +51,7 @@ fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
     let element = match kind {
         "Resource" => {
             let (class, name) = (about("class"), about("type"));
-            let (Some(class), Some(name)) = (class, name) else { bail!("it has no agent") };
+            let (Some(class), Some(name)) = (class, name) else { bail!("the resource has no agent") };
             let provider = about("provider").map(str::to_owned);
             let agent = Agent { class: class.to_owned(), provider, name: name.to_owned() };
             found.with_agent("primitive", id, &agent)?
@@ -62,7 +62,7 @@ fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
             container.append(&mut parts.meta);
             pcs::bundle(found, id, &mut Words::new(&container))?
         }
-        _ => bail!("'{kind}' is not a kind of resource"),
+        _ => bail!("'{kind}' is not a resource type"),
     };
     found.parts(element, &parts)?;
     if !members.is_empty() || matches!(kind, "Group" | "Clone") {

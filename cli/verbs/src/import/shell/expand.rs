@@ -26,7 +26,7 @@ impl Variables {
     pub(super) fn ensure_bounded(&self) -> anyhow::Result<()> {
         ensure!(
             self.produced <= BYTES_MAX,
-            "it is too large: more than {} MiB with its variables and loops expanded",
+            "the script is too large: more than {} MiB with its variables and loops expanded",
             BYTES_MAX >> 20
         );
         Ok(())
@@ -44,7 +44,7 @@ impl Variables {
                 format!("the value of ${name} is not known; assign it a fixed value in the script")
             })?,
             Piece::Unknown => {
-                bail!("only a shell can expand the '$' or '`' in it; write the value instead")
+                bail!("only a shell can expand '$' or '`' here; write the literal value instead")
             }
         };
         self.count(text.len())?;
@@ -69,7 +69,7 @@ impl Variables {
                 }
                 ensure!(
                     fields.len() + open.len() <= WORDS_MAX,
-                    "it has more than {WORDS_MAX} words"
+                    "the command has more than {WORDS_MAX} words"
                 );
             }
         }
@@ -87,7 +87,7 @@ impl Variables {
                             ' ' | '\t' | '\n' => fields.extend(field.take()),
                             _ => field.get_or_insert_default().push(c),
                         }
-                        ensure!(fields.len() <= WORDS_MAX, "it has more than {WORDS_MAX} words");
+                        ensure!(fields.len() <= WORDS_MAX, "the command has more than {WORDS_MAX} words");
                     }
                 }
                 _ => field.get_or_insert_default().push_str(&value),
@@ -109,11 +109,11 @@ impl Variables {
         for (at, piece) in word.iter().enumerate() {
             let Piece::Bare(text) = piece else { continue };
             let is_list = text.contains(',') || text.contains("..");
-            ensure!(!(is_open && is_list), "it has braces with quotes or variables in them");
+            ensure!(!(is_open && is_list), "braces that contain quotes or variables are not supported");
             let Some((before, items, after)) = braces(text)? else {
                 is_open = text.rfind('{') > text.rfind('}');
                 let is_begun = is_open && text.rfind(',') > text.rfind('{') && at + 1 < word.len();
-                ensure!(!is_begun, "it has braces with quotes or variables in them");
+                ensure!(!is_begun, "braces that contain quotes or variables are not supported");
                 continue;
             };
             self.had_braces = true;
@@ -140,13 +140,13 @@ fn braces(text: &str) -> anyhow::Result<Option<(&str, Vec<String>, &str)>> {
         let Some(begin) = open.pop() else { continue };
         let inner = &text[begin + 1..at];
         if !inner.contains(',') && !inner.contains("..") {
-            ensure!(!inner.contains('{') || open.len() < 2, "it has nested braces");
+            ensure!(!inner.contains('{') || open.len() < 2, "nested braces are not supported");
             continue;
         }
-        ensure!(open.is_empty() && !inner.contains('{'), "it has nested braces");
+        ensure!(open.is_empty() && !inner.contains('{'), "nested braces are not supported");
         let items = match inner.split_once("..").filter(|_| !inner.contains(',')) {
             Some((from, to)) => {
-                range(from, to).context("the range in its braces is not supported")?
+                range(from, to).context("the range in braces is not supported")?
             }
             None => inner.split(',').take(WORDS_MAX + 1).map(str::to_owned).collect(),
         };

@@ -149,7 +149,7 @@ impl<'a> Lexer<'a> {
     /// Ends the current command, if there is one.
     fn end(&mut self, next: Joint) -> anyhow::Result<()> {
         if !self.current.words.is_empty() || self.current.verbatim.is_some() {
-            ensure!(self.done.len() < COMMANDS_MAX, "it has more than {COMMANDS_MAX} commands");
+            ensure!(self.done.len() < COMMANDS_MAX, "the script has more than {COMMANDS_MAX} commands");
             self.done.push(std::mem::take(&mut self.current));
             self.current.joint = next;
         } else if next != Joint::Sequence {
@@ -192,7 +192,7 @@ impl<'a> Lexer<'a> {
             } else if self.rest.starts_with('(') && !self.current.words.is_empty() {
                 self.bump();
                 misplaced += 1;
-                self.current.problem = Some("it has a parenthesis that is not quoted");
+                self.current.problem = Some("the command has an unquoted parenthesis");
             } else if misplaced > 0 && self.eat(")") {
                 misplaced -= 1;
             } else if self.rest.starts_with(['(', ')']) {
@@ -230,7 +230,7 @@ impl<'a> Lexer<'a> {
                 });
             }
             "<" if bare(&target) != Some("/dev/null") => {
-                self.current.problem = Some("'<' makes it read a file, or begins a placeholder");
+                self.current.problem = Some("'<' redirects input from a file or begins a placeholder");
             }
             _ => {}
         }
@@ -243,7 +243,7 @@ impl<'a> Lexer<'a> {
         {
             let (begin, mut input) = (self.line - 1, Vec::new());
             loop {
-                ensure!(!self.rest.is_empty(), "line {begin}: the here-document has no end");
+                ensure!(!self.rest.is_empty(), "line {begin}: unterminated here-document");
                 if strips_tabs {
                     self.rest = self.rest.trim_start_matches('\t');
                 }
@@ -269,7 +269,7 @@ impl<'a> Lexer<'a> {
 
     fn push(&mut self, word: &mut Word, piece: Piece) -> anyhow::Result<()> {
         self.pieces += 1;
-        ensure!(self.pieces <= PIECES_MAX, "it has more than {PIECES_MAX} words");
+        ensure!(self.pieces <= PIECES_MAX, "the script has more than {PIECES_MAX} words");
         word.reserve_exact(usize::from(word.is_empty()));
         word.push(piece);
         Ok(())
@@ -310,7 +310,7 @@ impl<'a> Lexer<'a> {
         self.push(word, Piece::Quoted(String::new()))?;
         loop {
             let c = self.bump();
-            match c.with_context(|| format!("line {line}: a quotation mark has no end"))? {
+            match c.with_context(|| format!("line {line}: unterminated quoted string"))? {
                 c if c == end => return Ok(()),
                 c if end == '\'' => self.push_char(word, c, true)?,
                 '\\' if self.rest.starts_with(['$', '`', '\\', '\n', end]) => {
@@ -355,7 +355,7 @@ impl<'a> Lexer<'a> {
         let (line, mut depth, mut quote) = (self.line, 1_usize, None);
         while depth > 0 {
             match self.bump() {
-                None => bail!("line {line}: '{open}' has no end"),
+                None => bail!("line {line}: unterminated '{open}'"),
                 Some('\\') if quote != Some('\'') => _ = self.bump(),
                 Some(c) if quote.is_some() => quote = quote.filter(|end| *end != c),
                 Some(c) if c == close => depth -= 1,
