@@ -8,15 +8,15 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The cluster daemon on {{ $labels.instance }} does not answer"
-          description: "Look at its log: journalctl -u systole"
+          summary: "The cluster daemon on {{ $labels.instance }} is not responding"
+          description: "Check its log: journalctl -u systole"
       - alert: ClusterWithoutQuorum
         expr: ha_cluster_corosync_quorate == 0
         for: 30s
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} is in a part of its cluster without quorum"
+          summary: "{{ $labels.instance }} is in a partition without quorum"
           description: "No resources are started there. Restore nodes or network links."
       - alert: ClusterNodeMissing
         expr: min by (job, node) (systole_node_member) == 0
@@ -25,7 +25,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.node }} is not a member of its cluster"
-          description: "'systole membership' says since when, and what was done about it."
+          description: "'systole membership' shows when the outage began and how the cluster responded."
       - alert: ClusterNodeNotFenced
         expr: max by (job, node) (ha_cluster_pacemaker_nodes{status="unclean"}) == 1
         for: 1m
@@ -55,8 +55,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Resource {{ $labels.resource }} has failed on {{ $labels.node }}"
-          description: "'systole explain {{ $labels.resource }}' says what prevents its recovery."
+          summary: "Resource {{ $labels.resource }} failed on {{ $labels.node }}"
+          description: "'systole explain {{ $labels.resource }}' shows what prevents its recovery."
       - alert: ClusterWithoutPromotedInstance
         expr: max by (job, resource) (systole_promoted_instances) == 0
         for: 1m
@@ -64,7 +64,7 @@ groups:
           severity: critical
         annotations:
           summary: "No instance of {{ $labels.resource }} is promoted"
-          description: "'systole explain {{ $labels.resource }}' says why."
+          description: "'systole explain {{ $labels.resource }}' shows the reason."
       - alert: ClusterResourceProblem
         expr: max by (job, resource, node) (systole_resource_problem) == 1
         for: 1m
@@ -72,15 +72,15 @@ groups:
           severity: warning
         annotations:
           summary: "The agent of {{ $labels.resource }} reports a problem on {{ $labels.node }}"
-          description: "'systole status' describes it."
+          description: "'systole status' shows the details."
       - alert: ClusterLinkDown
         expr: systole_link_up == 0 and on (instance, node) max by (instance, node) (systole_link_up) == 1
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "Link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} does not work"
-          description: "The other links carry everything; if they fail as well, the nodes lose each other."
+          summary: "Link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
+          description: "The remaining links carry all traffic; if they also fail, the nodes lose connectivity."
       - alert: ClusterInMaintenance
         expr: ha_cluster_pacemaker_maintenance_mode_enabled == 1
         for: 4h
@@ -88,12 +88,12 @@ groups:
           severity: warning
         annotations:
           summary: "The cluster of {{ $labels.instance }} has been in maintenance for hours"
-          description: "Nothing is recovered meanwhile."
+          description: "Resources are not recovered during maintenance."
       - alert: ClusterAlertAgentSlow
         expr: systole_queue_length{queue="alerts"} > 10
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "Alerts of {{ $labels.instance }} wait for their agents"
-          description: "An agent takes too long, or hangs. Beyond 256 events, it is not told about further ones."
+          summary: "Alerts are queuing up on {{ $labels.instance }}"
+          description: "An alert agent is slow or hung. Once 256 events are queued for it, further events are dropped."

@@ -184,7 +184,7 @@ impl Agent {
             "service" if is_script() => init_script_metadata(&self.name),
             "service" | "systemd" => {
                 let unit = cib_model::unit_name(&self.name);
-                let missing = || format!("there is no systemd unit {unit} on this machine");
+                let missing = || format!("systemd unit {unit} does not exist on this host");
                 let file = self.unit_file().ok_or_else(missing)?;
                 let text =
                     std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
@@ -212,12 +212,12 @@ impl Agent {
                 command.args(["-o", "metadata"]);
                 command
             }
-            _ => return Err(failed(&"agents of this kind have no metadata")),
+            _ => return Err(failed(&"this agent class does not provide metadata")),
         };
         let text = ask(&mut command).map_err(|error| failed(&error))?;
         match text.contains("<resource-agent") {
             true => Ok(text),
-            false => Err(failed(&"it prints no metadata")),
+            false => Err(failed(&"the agent printed no metadata")),
         }
     }
 
@@ -257,7 +257,7 @@ impl Agent {
         let reason = said.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"));
         // OCF Resource Agent API 1.1, "Return codes".
         let is_missing = status.code() == Some(5);
-        is_missing.then(|| reason.unwrap_or("something is not installed").trim().to_owned())
+        is_missing.then(|| reason.unwrap_or("a required component is not installed").trim().to_owned())
     }
 
     pub(crate) fn ocf_command(&self, provider: &str, action: &str) -> Command {
@@ -283,7 +283,7 @@ fn init_script_metadata(name: &str) -> Result<String, String> {
     let path = Path::new(INIT).join(name);
     let script = match is_plain(name) {
         true => std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?,
-        false => return Err(format!("'{name}' is not the name of an init script")),
+        false => return Err(format!("'{name}' is not a valid init script name")),
     };
     let script = String::from_utf8_lossy(&script);
     let comment = |key: &str| {
@@ -351,7 +351,7 @@ fn ask(command: &mut Command) -> std::io::Result<String> {
     child.wait()?;
     match begun.elapsed() < PATIENCE {
         true => reader.join().unwrap_or_else(|_| Ok(String::new())),
-        false => Err(std::io::Error::other("it takes too long")),
+        false => Err(std::io::Error::other("the agent timed out")),
     }
 }
 

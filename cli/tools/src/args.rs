@@ -82,15 +82,15 @@ pub const COMMON: [Opt; 13] = [
     opt("help", 'h', Value::No, ""),
     opt("help-all", ' ', Value::No, ""),
     opt("version", '$', Value::No, "Show the version"),
-    opt("verbose", 'V', Value::No, "Show more details; may be given several times"),
-    opt("quiet", 'q', Value::No, "Show less"),
-    opt("output-as", ' ', Value::Required, "Format of the output: text, html, xml or none"),
+    opt("verbose", 'V', Value::No, "Increase verbosity; may be repeated"),
+    opt("quiet", 'q', Value::No, "Reduce output"),
+    opt("output-as", ' ', Value::Required, "Output format: text, html, xml or none"),
     opt("output-to", ' ', Value::Required, "File to write the output to"),
-    opt("html-title", ' ', Value::Required, "Title of the page"),
-    opt("html-stylesheet", ' ', Value::Required, "Stylesheet of the page"),
-    opt("html-cgi", ' ', Value::No, "Print the page as a CGI program has to"),
-    opt("text-fancy", ' ', Value::No, "").implied("text has titles and lists"),
-    opt("xml-pretty", ' ', Value::No, "").implied("XML has lines and indentation"),
+    opt("html-title", ' ', Value::Required, "HTML page title"),
+    opt("html-stylesheet", ' ', Value::Required, "HTML stylesheet"),
+    opt("html-cgi", ' ', Value::No, "Add the HTTP headers required for CGI output"),
+    opt("text-fancy", ' ', Value::No, "").implied("text output always includes headings and lists"),
+    opt("xml-pretty", ' ', Value::No, "").implied("XML output is always indented"),
 ];
 
 /// Parsed arguments, in order.

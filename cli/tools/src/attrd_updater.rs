@@ -16,25 +16,26 @@ use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value("name", 'n', "Name of the attribute"),
-    value("pattern", 'P', "All attributes whose name matches this regular expression"),
-    value("update", 'U', "Set it to this value"),
+    value("pattern", 'P', "Select all attributes whose name matches this regular expression"),
+    value("update", 'U', "Set the attribute to this value"),
     // For agents: an alias of --update, and an option that only restates the default.
     value("attr-value", 'v', ""),
     value("attr-section", 'S', "").implied("transient attributes are in the status section"),
     value("section", ' ', "").implied("transient attributes are in the status section"),
     value("update-both", 'B', "Set value and delay (see --delay)"),
     flag("update-delay", 'Y', "Set only the delay (see --delay)"),
-    flag("query", 'Q', "Print its value"),
-    flag("delete", 'D', "Delete it"),
+    flag("query", 'Q', "Print the attribute's value"),
+    flag("delete", 'D', "Delete the attribute"),
     flag("refresh", 'R', "Write all attributes to the CIB again"),
-    value("delay", 'd', "How long a new attribute waits for further changes before it is written"),
-    value("set", 's', "Id of the block"),
-    value("node", 'N', "The node, if it is not the local one"),
-    flag("all", 'A', "With --query: of all nodes"),
-    flag("private", 'p', "Never write it to the CIB"),
+    value("delay", 'd', "Time to wait for further changes before writing a new attribute (dampening)"),
+    value("set", 's', "Id of the attribute set"),
+    value("node", 'N', "Node to operate on (default: the local node)"),
+    flag("all", 'A', "With --query: show the values on all nodes"),
+    flag("private", 'p', "Never write the attribute to the CIB"),
     value("lifetime", 'l', ""),
-    value("wait", 'W', "").implied("a change is answered once all members are certain to make it"),
-    flag("utilization", 'z', "A new attribute is a capacity of the node"),
+    value("wait", 'W', "").implied("a change is acknowledged only when all members are guaranteed to apply \
+        it"),
+    flag("utilization", 'z', "Create the attribute as a utilization attribute"),
     opt("quiet", 'q', Value::No, "Print only the value"),
 ];
 
@@ -110,9 +111,9 @@ impl Names {
         match (given.get("name"), given.get("pattern")) {
             (Some(name), None) => Ok(Names::One(name.to_string())),
             (None, Some(pattern)) => Regex::new(pattern).map(Names::Matching).map_err(|e| {
-                ToolError::new(exit::USAGE, format!("'{pattern}' is not a regular expression: {e}"))
+                ToolError::new(exit::USAGE, format!("'{pattern}' is not a valid regular expression: {e}"))
             }),
-            _ => Err(ToolError::new(exit::USAGE, "a name is needed: --name or --pattern")),
+            _ => Err(ToolError::new(exit::USAGE, "an attribute name is required: use --name or --pattern")),
         }
     }
 
@@ -148,7 +149,7 @@ fn update(given: &Given, node: &str) -> Result<Update, ToolError> {
     let command = given.last_of(&["update", "attr-value", "update-both", "update-delay", "delete"]);
     let none = || {
         // Pacemaker's tool does not treat this as a usage error.
-        ToolError::new(exit::CONFIG, "a command is needed: --update, --delete or --query")
+        ToolError::new(exit::CONFIG, "a command is required: --update, --delete or --query")
     };
     let command = command.ok_or_else(none)?;
     let mut update = match command {

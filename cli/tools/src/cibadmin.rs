@@ -19,32 +19,33 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("replace", 'R', "Replace an element"),
     flag("patch", 'P', "Apply a patchset (see crm_diff)"),
     flag("delete", 'D', "Delete the first element that matches"),
-    flag("delete-all", 'd', "Delete everything that --xpath selects"),
-    flag("erase", 'E', "Delete the whole content"),
+    flag("delete-all", 'd', "Delete all elements that match --xpath"),
+    flag("erase", 'E', "Erase the contents of the CIB"),
     flag("bump", 'B', "Increase the epoch by one"),
     flag("upgrade", 'u', "Upgrade the configuration to the latest schema"),
-    opt("empty", 'a', Value::Optional, "Print an empty CIB, for a schema"),
+    opt("empty", 'a', Value::Optional, "Print an empty CIB, optionally for this schema"),
     flag("features", '!', ""),
-    flag("md5-sum", '5', "Print the digest of XML as in files"),
-    flag("md5-sum-versioned", '6', "Print the digest of XML as in patchsets"),
+    flag("md5-sum", '5', "Print the on-disk digest of the XML"),
+    flag("md5-sum-versioned", '6', "Print the patchset digest of the XML"),
     value("xml-file", 'x', "Read XML from this file"),
-    value("xml-text", 'X', "Use this text as XML"),
-    flag("xml-pipe", 'p', "Read XML from the standard input"),
-    value("scope", 'o', "Only this section"),
-    value("xpath", 'A', "Only what this XPath expression selects"),
-    value("user", 'U', "With the permissions of this user (only for root and hacluster)"),
-    opt("show-access", 'S', Value::Optional, "With --query and --user: show what may be done"),
-    flag("score", ' ', "Take values such as score++ as arithmetic").implied("they always are"),
-    flag("allow-create", 'c', "With --modify: add the element if there is none"),
+    value("xml-text", 'X', "Read XML from this string"),
+    flag("xml-pipe", 'p', "Read XML from standard input"),
+    value("scope", 'o', "Limit the operation to this section"),
+    value("xpath", 'A', "Limit the operation to elements that match this XPath expression"),
+    value("user", 'U', "Run with this user's permissions (root and hacluster only)"),
+    opt("show-access", 'S', Value::Optional, "With --query and --user: show the user's access rights"),
+    flag("score", ' ', "Evaluate values such as score++ as arithmetic expressions").implied("such values \
+        are always evaluated"),
+    flag("allow-create", 'c', "With --modify: create the element if it does not exist"),
     flag("no-children", 'n', "Omit the children of matching elements"),
-    flag("node-path", 'e', "Print paths of the elements found"),
-    flag("force", 'f', "Do it even if it is dangerous"),
+    flag("node-path", 'e', "Print the paths of matching elements"),
+    flag("force", 'f', "Force a dangerous operation"),
     value("timeout", 't', "Seconds to wait for the cluster"),
-    flag("local", 'l', "").implied("every node has the whole CIB"),
-    flag("sync-call", 's', "").implied("the answer comes when the change is made"),
+    flag("local", 'l', "").implied("every node has a full copy of the CIB"),
+    flag("sync-call", 's', "").implied("calls are always synchronous"),
     value("node", 'N', "").implied("all nodes have the same CIB"),
     value("host", ' ', "").alias("node").implied("all nodes have the same CIB"),
-    flag("no-bcast", 'b', "").idle("every change reaches all nodes"),
+    flag("no-bcast", 'b', "").idle("changes are always replicated to all nodes"),
     flag("extended-version", ' ', "").alias("features"),
     opt("quiet", ' ', Value::No, ""),
 ];
@@ -80,7 +81,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
 
 fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(word) = given.rest.first() {
-        return Err(ToolError::new(exit::USAGE, format!("'{word}' belongs to no option")));
+        return Err(ToolError::new(exit::USAGE, format!("unexpected argument '{word}'")));
     }
     let Some(command) = given.last_of(&COMMANDS) else {
         return Err(ToolError::new(exit::USAGE, "Must specify a command option"));
@@ -97,7 +98,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         if !may_act_for_others() {
             return Err(ToolError::new(
                 exit::INSUFFICIENT_PRIV,
-                "only root and hacluster may act for another user",
+                "only root and hacluster may act as another user",
             ));
         }
         if given.has("show-access") {
@@ -260,7 +261,7 @@ fn operation(given: &Given, command: &str) -> Result<Operation, ToolError> {
         "delete" => Operation::Delete { target, xml: Some(xml()?) },
         "delete-all" => match target {
             Target::XPath(xpath) => Operation::DeleteAll { xpath },
-            _ => return Err(ToolError::new(exit::USAGE, "--delete-all needs --xpath")),
+            _ => return Err(ToolError::new(exit::USAGE, "--delete-all requires --xpath")),
         },
         "erase" => Operation::Erase,
         "bump" => Operation::BumpEpoch,

@@ -14,11 +14,11 @@ use crate::live::ask;
 use crate::output::Out;
 use crate::secrets;
 
-pub(crate) const OPTIONS: &[Opt] = &[flag("no-cib", 'C', "Neither read nor write the CIB")];
+pub(crate) const OPTIONS: &[Opt] = &[flag("no-cib", 'C', "Do not read or write the CIB")];
 
-const USAGE: &str = "a command is needed: set RESOURCE PARAMETER [VALUE] (the value is read from \
-                     the standard input if it is not given, and so stays out of process lists), \
-                     get, check, stash, unstash or delete RESOURCE PARAMETER, or sync";
+const USAGE: &str = "a command is required: set RESOURCE PARAMETER [VALUE] (if VALUE is omitted, it is \
+    read from standard input, which keeps it out of process lists), get, check, stash, unstash or delete \
+    RESOURCE PARAMETER, or sync";
 
 pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
@@ -40,7 +40,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     if matches!(command, "stash" | "unstash") && !work.cib {
         return Err(ToolError::new(
             exit::USAGE,
-            format!("'{command}' needs the CIB: leave out -C"),
+            format!("'{command}' requires the CIB and cannot be used with -C"),
         ));
     }
     match command {
@@ -76,7 +76,7 @@ impl Work<'_> {
         let current = self.configured()?;
         if let Some(current) = current.filter(|c| self.cib && c != MARK && *c != value) {
             let text = format!(
-                "the CIB has another value of {} ({} characters): delete it first, or use 'stash'",
+                "the CIB has a different value for {} ({} characters): delete it first, or use 'stash'",
                 self.place,
                 current.chars().count()
             );
@@ -89,7 +89,7 @@ impl Work<'_> {
         match self.configured()? {
             None => Err(ToolError::new(exit::NOSUCH, format!("{} is not set", self.place))),
             Some(value) if value == MARK => {
-                Err(ToolError::new(exit::EXISTS, format!("{} is a secret already", self.place)))
+                Err(ToolError::new(exit::EXISTS, format!("{} is already a secret", self.place)))
             }
             Some(value) => self.keep(value, out),
         }
@@ -105,7 +105,7 @@ impl Work<'_> {
 
     fn unstash(&self, out: &mut Out) -> Result<(), ToolError> {
         if !secrets::exists(&self.place) {
-            let text = format!("{} has no secret here", self.place);
+            let text = format!("{} has no secret on this node", self.place);
             return Err(ToolError::new(exit::NOSUCH, text));
         }
         let secret = secrets::read(&self.place)?;
@@ -195,7 +195,7 @@ fn tell_absent(out: &mut Out) {
         info.nodes.iter().filter(|(_, _, here)| !here).map(|(_, name, _)| name.as_str()).collect();
     if !absent.is_empty() {
         out.error(&format!(
-            "WARNING: not in the cluster: {}; they get the change when they return",
+            "WARNING: offline nodes will receive the change when they rejoin: {}",
             absent.join(", ")
         ));
     }
@@ -209,7 +209,7 @@ fn sync(out: &mut Out) -> Result<(), ToolError> {
         change(place, Some(secret.clone()))?;
     }
     let plural = if all.len() == 1 { "" } else { "s" };
-    out.line(&format!("{} secret{plural} given to all nodes of the cluster", all.len()));
+    out.line(&format!("{} secret{plural} synchronized to all cluster nodes", all.len()));
     tell_absent(out);
     Ok(())
 }

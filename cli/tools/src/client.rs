@@ -28,7 +28,7 @@ pub fn connect() -> Result<Client, Error> {
         static TOLD: Once = Once::new();
         TOLD.call_once(|| {
             complain!(
-                "warning: CIB_server has no effect without CIB_port: this is the local cluster"
+                "warning: CIB_server has no effect without CIB_port: using the local cluster"
             );
         });
     }
@@ -53,7 +53,7 @@ fn wrong(reason: impl Into<String>) -> Error {
 
 fn connect_from_afar(port: &str) -> Result<Client, Error> {
     let port = port.trim().parse().ok().filter(|port| *port != 0);
-    let port = port.ok_or_else(|| wrong("CIB_port is not the number of a port"))?;
+    let port = port.ok_or_else(|| wrong("CIB_port is not a valid port number"))?;
     if env("CIB_encrypted").is_some_and(|text| !cib_model::is_true(Some(&text))) {
         return Err(wrong(
             "connections to another host are always encrypted: do not set CIB_encrypted to false",
@@ -62,9 +62,8 @@ fn connect_from_afar(port: &str) -> Result<Client, Error> {
     let file = |name: &str| {
         env(name).map(Into::into).ok_or_else(|| {
             wrong(format!(
-                "{name} is not set: tools on another host need a certificate (CIB_cert_file), its \
-                 key (CIB_key_file), and the authority that has issued it and those of the nodes \
-                 (CIB_ca_file)"
+                "{name} is not set: remote connections require a certificate (CIB_cert_file), its key \
+                 (CIB_key_file), and the CA that issued the client and node certificates (CIB_ca_file)"
             ))
         })
     };
@@ -89,10 +88,10 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
     let terminal = std::io::stdin();
     if !terminal.is_terminal() {
         return Err(wrong(format!(
-            "CIB_passwd is not set: it is the password of {user} on {host}"
+            "CIB_passwd is not set: set it to the password of {user} on {host}"
         )));
     }
-    crate::print::complain(format_args!("Password of {user} on {host}: "));
+    crate::print::complain(format_args!("Password for {user} on {host}: "));
     let visible = tcgetattr(&terminal).map_err(|error| wrong(error.to_string()))?;
     let mut hidden = visible.clone();
     hidden.local_flags.remove(LocalFlags::ECHO);
@@ -102,7 +101,7 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
         .and_then(|()| terminal.read_line(&mut line));
     let _ = tcsetattr(&terminal, SetArg::TCSAFLUSH, &visible);
     complain!("");
-    read.map_err(|error| wrong(format!("no password: {error}")))?;
+    read.map_err(|error| wrong(format!("cannot read the password: {error}")))?;
     let password = line.trim_end_matches(['\r', '\n']).to_owned();
     Ok(TYPED.get_or_init(|| password).clone())
 }

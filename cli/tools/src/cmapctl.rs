@@ -14,10 +14,10 @@ use crate::live::ask_for_oneself as ask;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    flag("get", 'g', "Show only the named keys instead of all with a prefix"),
-    value("map", 'm', "Which map: icmap (settings, the default) or stats (links, programs)"),
-    flag("track", 't', "Show every change of the keys that are named"),
-    flag("track-prefix", 'T', "Show every change of keys with the prefix"),
+    flag("get", 'g', "Show only the named keys instead of matching by prefix"),
+    value("map", 'm', "Map to use: icmap (settings, the default) or stats (link and client statistics)"),
+    flag("track", 't', "Track changes to the named keys"),
+    flag("track-prefix", 'T', "Track changes to keys with this prefix"),
     flag("set", 's', "KEY TYPE VALUE; only quorum.cancel_wait_for_all can be set"),
     flag("binary", 'b', "").implied("binary values are shown in hexadecimal"),
     flag("delete", 'd', ""),
@@ -42,8 +42,8 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         return set(given);
     }
     if ["delete", "delete-prefix", "load"].iter().any(|option| given.has(option)) {
-        let text = "the settings are those of corosync.conf: change them there, on all nodes, and \
-                    run `corosync-cfgtool -R`";
+        let text = "settings are read from corosync.conf: edit it on all nodes and run `corosync-cfgtool \
+            -R`";
         return Err(ToolError::new(exit::ERROR, text));
     }
     if given.has("clear") {
@@ -70,7 +70,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         return Ok(code);
     }
     if given.rest.is_empty() {
-        return Err(ToolError::new(exit::ERROR, "a key is needed: -g KEY"));
+        return Err(ToolError::new(exit::ERROR, "a key is required: -g KEY"));
     }
     for key in &given.rest {
         let Some((kind, value)) = keys.get(key) else {
@@ -97,13 +97,13 @@ fn set(given: &Given) -> Result<i32, ToolError> {
         [key, _, _] => Err(ToolError::new(
             exit::ERROR,
             format!(
-                "{key} cannot be set on its own: change corosync.conf on all nodes and run \
-                 `corosync-cfgtool -R`"
+                "{key} cannot be set directly: edit corosync.conf on all nodes and run `corosync-cfgtool \
+                 -R`"
             ),
         )),
         _ => Err(ToolError::new(
             exit::ERROR,
-            "a key, a type and a value are needed: -s KEY TYPE VALUE",
+            "a key, a type and a value are required: -s KEY TYPE VALUE",
         )),
     }
 }
@@ -175,7 +175,7 @@ fn track(
             }
         }
         for key in last.keys().filter(|key| wanted(key) && !now.contains_key(*key)) {
-            out.line(&format!("{key} is gone"));
+            out.line(&format!("{key} was deleted"));
         }
         out.flush();
         last = now;

@@ -31,15 +31,15 @@ pub(crate) fn membership() -> Result<Membership, ToolError> {
 pub(crate) const QUORUM_OPTIONS: &[Opt] = &[
     flag("status", 's', "Show quorum and members").implied("this is the default"),
     flag("list", 'l', "Show members"),
-    flag("monitor", 'm', "Show every change"),
+    flag("monitor", 'm', "Monitor quorum and membership changes"),
     value("expected", 'e', "Set the number of expected votes"),
     flag("ids", 'i', "Show addresses instead of names"),
     flag("hexadecimal", 'H', "Show node ids in hexadecimal"),
     value("order", 'o', "Sort members by address (a), name (n) or id (i)"),
     flag("all", 'a', "Show all addresses of each member"),
-    flag("parsable", 'p', "Output for programs, which always has the column of the quorum device"),
+    flag("parsable", 'p', "Machine-readable output, which always includes the quorum device column"),
     value("votes", 'v', ""),
-    value("nodeid", 'n', "").idle("it only belongs to --votes"),
+    value("nodeid", 'n', "").idle("it applies only to --votes"),
     flag("force-unregister", 'f', ""),
     opt("help", 'h', Value::No, ""),
     opt("version", 'V', Value::No, ""),
@@ -53,7 +53,7 @@ pub(crate) fn quorumtool(given: &Given, out: &mut Out) -> i32 {
 fn quorum(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(votes) = given.get("expected") {
         let votes =
-            votes.parse().map_err(|_| ToolError::new(exit::USAGE, "not a number of votes"))?;
+            votes.parse().map_err(|_| ToolError::new(exit::USAGE, "invalid number of votes"))?;
         ask(&Request::ExpectVotes(votes))?;
     }
     if given.has("votes") {
@@ -61,8 +61,8 @@ fn quorum(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         return Err(ToolError::new(exit::ERROR, text));
     }
     if given.has("force-unregister") {
-        let text = "the quorum device is a part of the cluster's daemon: to go on without it, run \
-                    'systole quorum device remove'";
+        let text = "the quorum device is built into the cluster daemon: to continue without it, run \
+            'systole quorum device remove'";
         return Err(ToolError::new(exit::ERROR, text));
     }
     if !given.has("monitor") {
@@ -159,12 +159,12 @@ const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) const CFG_OPTIONS: &[Opt] = &[
     flag("links", 's', "Show the state of the links").implied("this is the default"),
-    flag("nodes", 'n', "Show how the other nodes are reached"),
-    flag("brief", 'b', "With -s: the state in short; fails if a link is faulty"),
-    value("interface", 'i', "With -s: only the link with this number or address"),
+    flag("nodes", 'n', "Show the connectivity to the other nodes"),
+    flag("brief", 'b', "With -s: brief output; fails if a link is faulty"),
+    value("interface", 'i', "With -s: show only the link with this number or address"),
     value("address", 'a', "Show the address of a node"),
-    flag("shutdown", 'H', "Leave the cluster and end the daemon"),
-    flag("force", ' ', "").implied("nobody can object to a shutdown"),
+    flag("shutdown", 'H', "Leave the cluster and stop the daemon"),
+    flag("force", ' ', "").implied("a shutdown cannot be vetoed"),
     flag("reload", 'R', "Reload corosync.conf on all nodes"),
     flag("reopen-logs", 'L', ""),
     value("kill", 'k', ""),
@@ -192,7 +192,7 @@ fn cfg(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         return Ok(exit::OK);
     }
     if given.has("kill") {
-        let text = "to make a node leave, fence it: stonith_admin --reboot NODE";
+        let text = "to remove a node from the membership, fence it: stonith_admin --reboot NODE";
         return Err(ToolError::new(exit::ERROR, text));
     }
     let all = membership()?;

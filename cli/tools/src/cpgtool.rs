@@ -10,8 +10,8 @@ use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value("delimiter", 'd', "Separate the fields with this character"),
-    flag("no-escape", 'e', "Do not escape unprintable characters in the names of groups"),
-    flag("names", 'n', "Show only the names of the groups"),
+    flag("no-escape", 'e', "Do not escape unprintable characters in group names"),
+    flag("names", 'n', "Show only group names"),
 ];
 
 /// The name of a group, and its members.

@@ -10,14 +10,14 @@ use crate::input;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    value("original", 'o', "The old XML, in this file"),
-    value("original-string", 'O', "The old XML"),
-    value("new", 'n', "The new XML, in this file"),
-    value("new-string", 'N', "The new XML"),
-    value("patch", 'p', "Apply the patchset in this file to the old XML"),
+    value("original", 'o', "Read the original XML from this file"),
+    value("original-string", 'O', "Read the original XML from this string"),
+    value("new", 'n', "Read the new XML from this file"),
+    value("new-string", 'N', "Read the new XML from this string"),
+    value("patch", 'p', "Apply the patchset in this file to the original XML"),
     flag("cib", 'c', "Treat both as CIBs: ignore the order of attributes, and add a digest"),
-    flag("no-version", 'u', "Leave out versions"),
-    flag("stdin", 's', "Read the XML that is not given from the standard input"),
+    flag("no-version", 'u', "Omit version information"),
+    flag("stdin", 's', "Read any unspecified XML from standard input"),
     opt("filter", 'f', Value::No, "").idle("all differences are shown"),
 ];
 
@@ -30,14 +30,14 @@ fn xml(given: &Given, string: &str, file: &str) -> Result<Option<Doc>, ToolError
     match given.last_of(&[string, file]) {
         None if given.has("stdin") => {
             let text = input::read_text("-")?;
-            input::parse(&text, "the standard input").map(Some)
+            input::parse(&text, "standard input").map(Some)
         }
         None => Ok(None),
         Some(which) => {
             let source = given.get(which).unwrap_or_default();
             let text =
                 if which == file { input::read_text(source)? } else { input::argument(source)? };
-            let what = if which == file { source } else { "the XML given" };
+            let what = if which == file { source } else { "the XML argument" };
             input::parse(&text, what).map(Some)
         }
     }

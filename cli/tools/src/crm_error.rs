@@ -9,8 +9,8 @@ use crate::output::{Element, Out};
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("name", 'n', "Show the name of the code as well"),
     flag("list", 'l', "Show all known codes"),
-    flag("exit", 'X', "The code is the exit status of a tool"),
-    flag("rc", 'r', "The code is a return code"),
+    flag("exit", 'X', "Interpret the code as a tool's exit status"),
+    flag("rc", 'r', "Interpret the code as a return code"),
 ];
 
 /// Name and text of a system error.

@@ -5,12 +5,12 @@ use crate::crm_attribute::as_attribute;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    value("resource", 'r', "The resource; by default the one whose agent runs this"),
+    value("resource", 'r', "Resource to operate on (default: the calling agent's resource)"),
     flag("query", 'G', "Print the promotion score"),
-    value("update", 'v', "Set it"),
-    flag("delete", 'D', "Delete it"),
-    value("lifetime", 'l', "forever (the default) or reboot"),
-    value("node", 'N', "The node, if it is not the local one"),
+    value("update", 'v', "Set the promotion score"),
+    flag("delete", 'D', "Delete the promotion score"),
+    value("lifetime", 'l', "Score lifetime: forever (the default) or reboot"),
+    value("node", 'N', "Node to operate on (default: the local node)"),
     value("id", 'i', "Id of the nvpair"),
     flag("get-value", ' ', "").alias("query"),
     value("attr-value", ' ', "").alias("update"),

@@ -19,31 +19,31 @@ use crate::show::{Cluster, Fencing, Report, Section, Show};
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("one-shot", '1', "Show the state once and exit"),
     value("interval", 'i', "Time between updates"),
-    value("include", 'I', "Sections to show besides the usual ones"),
+    value("include", 'I', "Sections to show in addition to the defaults"),
     value("exclude", 'U', "Sections to hide"),
-    value("node", ' ', "Only this node, or nodes with this tag"),
-    value("resource", ' ', "Only this resource, or resources with this tag"),
+    value("node", ' ', "Show only this node, or nodes with this tag"),
+    value("resource", ' ', "Show only this resource, or resources with this tag"),
     flag("group-by-node", 'n', "Group resources by node"),
-    flag("inactive", 'r', "Also resources that are not active"),
-    flag("failcounts", 'f', "Failures of resources"),
-    flag("operations", 'o', "Recorded operations"),
-    flag("timing-details", 't', "Recorded operations with their durations"),
+    flag("inactive", 'r', "Show inactive resources"),
+    flag("failcounts", 'f', "Show resource fail counts"),
+    flag("operations", 'o', "Show the operation history"),
+    flag("timing-details", 't', "Show the operation history with durations"),
     flag("tickets", 'c', "Tickets"),
-    opt("fence-history", 'm', Value::Optional, "Fencing actions: 0 none to 3 all"),
-    opt("neg-locations", 'L', Value::Optional, "Negative location constraints"),
-    flag("show-node-attributes", 'A', "Node attributes"),
+    opt("fence-history", 'm', Value::Optional, "Fencing history level, from 0 (none) to 3 (all)"),
+    opt("neg-locations", 'L', Value::Optional, "Show negative location constraints"),
+    flag("show-node-attributes", 'A', "Show node attributes"),
     flag("hide-headers", 'D', "Hide the summary"),
-    flag("show-detail", 'R', "Every instance, ids, feature sets"),
-    flag("show-description", ' ', "Descriptions of resources"),
-    flag("brief", 'b', "Numbers of resources only"),
-    flag("daemonize", 'd', "Continue in the background, with --output-to or --external-agent"),
-    value("pid-file", 'p', "With --daemonize: file for the process number"),
+    flag("show-detail", 'R', "Show every instance, ids and feature sets"),
+    flag("show-description", ' ', "Show resource descriptions"),
+    flag("brief", 'b', "Show only resource counts"),
+    flag("daemonize", 'd', "Run in the background; requires --output-to or --external-agent"),
+    value("pid-file", 'p', "With --daemonize: PID file"),
     value("external-agent", 'E', "Program to call for every event"),
     value("external-recipient", 'e', "Recipient to pass to the program"),
     flag("watch-fencing", 'W', "With --external-agent: also call it for fencing"),
     flag("as-xml", 'X', ""),
     value("as-html", 'h', ""),
-    flag("pending", 'j', "").implied("operations under way are always shown"),
+    flag("pending", 'j', "").implied("pending operations are always shown"),
     opt("quiet", 'Q', Value::No, ""),
     flag("disable-ncurses", 'N', "").implied("the output is plain text"),
     flag("no-curses", ' ', "").implied("the output is plain text"),
@@ -272,7 +272,7 @@ fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<()
         };
         if out.has_file() {
             let failed =
-                |e| ToolError::new(exit::CANTCREAT, format!("the output cannot be written: {e}"));
+                |e| ToolError::new(exit::CANTCREAT, format!("cannot write the output: {e}"));
             out.replace().map_err(failed)?;
         } else {
             out.flush();

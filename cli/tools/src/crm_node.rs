@@ -15,12 +15,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("name-for-id", 'N', "Print the name of the node with this id"),
     flag("cluster-id", 'i', "Print the id of the local node"),
     flag("quorum", 'q', "Print 1 if this partition has quorum, 0 if not"),
-    flag("list", 'l', "Print all nodes with their membership"),
+    flag("list", 'l', "List all nodes and their membership state"),
     flag("partition", 'p', "Print the members of this partition"),
     value("remove", 'R', "Remove a node that is no longer part of the cluster"),
-    flag("force", 'f', "Do it even if it is dangerous"),
-    flag("corosync", 'C', "").implied("there is no other kind of cluster"),
-    opt("quiet", 'Q', Value::No, "Print as little as possible"),
+    flag("force", 'f', "Force a dangerous operation"),
+    flag("corosync", 'C', "").implied("only one cluster type is supported"),
+    opt("quiet", 'Q', Value::No, "Print only essential output"),
 ];
 
 pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {

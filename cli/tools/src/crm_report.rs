@@ -24,14 +24,14 @@ use crate::exit;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    value("from", 'f', "Start of the time to report on"),
-    value("to", 't', "End of that time (default: now)"),
-    value("nodes", 'n', "Nodes to collect from (default: all of the cluster, by ssh)"),
+    value("from", 'f', "Start of the report period"),
+    value("to", 't', "End of the report period (default: now)"),
+    value("nodes", 'n', "Nodes to collect from over ssh (default: all cluster nodes)"),
     flag("single-node", 'S', "Collect from this node only"),
-    value("dest", ' ', "Name of the archive, without ending; - for the standard output"),
+    value("dest", ' ', "Archive name without the extension; - for standard output"),
     flag("as-directory", 'd', "Write a directory instead of an archive"),
-    value("logfile", 'l', "Another log file to include"),
-    value("sanitize", 'p', "Regular expression for the names of further secret options"),
+    value("logfile", 'l', "Additional log file to include"),
+    value("sanitize", 'p', "Regular expression for additional option names to redact"),
     value("user", 'u', "User for ssh"),
     value("rsh", 'e', "Command to use instead of ssh"),
     flag("sos-mode", ' ', "For sosreport: collect from this node only"),
@@ -40,13 +40,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("features", ' ', ""),
     flag("trace", 'x', "").idle("this is not a shell script"),
     flag("sanitize-defaults", 's', "").implied("secrets are always removed"),
-    flag("no-search", 'M', "").implied("logs are where the configuration says"),
-    flag("corosync", 'C', "").implied("there is no other kind of cluster"),
-    value("cluster", 'c', "").idle("there is only one kind of cluster"),
-    value("max-depth", 'D', "").idle("nothing is searched for"),
-    value("patterns", 'L', "").idle("logs are collected, and not analysed"),
-    value("cts", 'T', "").idle("there are no logs of that test suite"),
-    value("cts-log", ' ', "").idle("there are no logs of that test suite"),
+    flag("no-search", 'M', "").implied("log locations are read from the configuration"),
+    flag("corosync", 'C', "").implied("only one cluster type is supported"),
+    value("cluster", 'c', "").idle("only one cluster type is supported"),
+    value("max-depth", 'D', "").idle("no file search is performed"),
+    value("patterns", 'L', "").idle("logs are collected but not analysed"),
+    value("cts", 'T', "").idle("CTS logs are not supported"),
+    value("cts-log", ' ', "").idle("CTS logs are not supported"),
 ];
 
 /// The message prefix before the path of the result.
@@ -91,7 +91,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     })?;
     let (from, to) = (time(given.get("from"), 12 * 3600)?, time(given.get("to"), 0)?);
     if from >= to {
-        return Err(ToolError::new(exit::USAGE, "--from has to be before --to"));
+        return Err(ToolError::new(exit::USAGE, "--from must be earlier than --to"));
     }
     let report = Report { given, secret, from, to };
     let stream = given.get("dest") == Some("-");
@@ -137,7 +137,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     // Ignore errors: any leftover files are only copies.
     let _ = fs::remove_dir_all(&target);
     if !packed.is_ok_and(|status| status.success()) {
-        return Err(ToolError::new(exit::CANTCREAT, "tar could not make the archive"));
+        return Err(ToolError::new(exit::CANTCREAT, "tar could not create the archive"));
     }
     if !stream {
         out.line(&format!("{COLLECTED}{}", archive.display()));
@@ -321,7 +321,7 @@ fn configured_logs() -> Vec<(String, PathBuf)> {
     // Fall back to the defaults: a report is needed most when something is broken.
     let read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
         Err(error) if !error.is_missing() => {
-            complain!("warning: {error}; a log that it names is not collected");
+            complain!("warning: {error}; log files configured in it are not collected");
             String::new()
         }
         text => text.unwrap_or_default(),
@@ -357,7 +357,7 @@ fn end_of(path: &Path, max: u64) -> std::io::Result<String> {
         0 => text.into_owned(),
         _ => {
             let whole = text.split_once('\n').map_or("", |(_, rest)| rest);
-            format!("[{left_out} bytes before this are left out]\n{whole}")
+            format!("[{left_out} earlier bytes omitted]\n{whole}")
         }
     })
 }
@@ -376,7 +376,7 @@ fn own(tool: &str, args: &[&str]) -> String {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             text(&done.stdout) + &text(&done.stderr)
         }
-        Err(e) => format!("{tool} cannot be run: {e}\n"),
+        Err(e) => format!("cannot run {tool}: {e}\n"),
     }
 }
 

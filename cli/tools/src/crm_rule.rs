@@ -15,8 +15,8 @@ use crate::output::{Element, Out};
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("check", 'c', "Check whether a rule is in effect"),
     value("date", 'd', "Check for this time instead of now"),
-    value("rule", 'r', "The rule's id; may be given several times"),
-    value("xml-text", 'X', "Use this text as the CIB, - for the standard input"),
+    value("rule", 'r', "Rule id; may be repeated"),
+    value("xml-text", 'X', "Read the CIB from this string; - for standard input"),
 ];
 
 enum Verdict {

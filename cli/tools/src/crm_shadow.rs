@@ -16,22 +16,22 @@ use crate::output::{Element, Out};
 use crate::patch_text;
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    flag("which", 'w', "Print the name of the shadow CIB in use"),
-    flag("display", 'p', "Print the shadow CIB in use"),
-    flag("diff", 'd', "Print the differences between the shadow CIB in use and the live one"),
-    flag("file", 'F', "Print the path of the shadow CIB in use"),
-    value("create", 'c', "Create a shadow CIB with this name from the live one"),
+    flag("which", 'w', "Print the name of the active shadow CIB"),
+    flag("display", 'p', "Print the active shadow CIB"),
+    flag("diff", 'd', "Print the differences between the active shadow CIB and the live CIB"),
+    flag("file", 'F', "Print the path of the active shadow CIB"),
+    value("create", 'c', "Create a shadow CIB with this name from the live CIB"),
     value("create-empty", 'e', "Create an empty shadow CIB with this name"),
-    value("commit", 'C', "Replace the live configuration with that of this shadow CIB"),
+    value("commit", 'C', "Commit this shadow CIB's configuration to the live cluster"),
     value("delete", 'D', "Delete this shadow CIB"),
-    flag("edit", 'E', "Edit the shadow CIB in use"),
-    value("reset", 'r', "Recreate this shadow CIB from the live one"),
+    flag("edit", 'E', "Edit the active shadow CIB"),
+    value("reset", 'r', "Recreate this shadow CIB from the live CIB"),
     value("switch", 's', "Use this shadow CIB"),
-    flag("force", 'f', "Do it even if it is dangerous"),
+    flag("force", 'f', "Force a dangerous operation"),
     flag("batch", 'b', "Do not start a shell"),
     flag("all", 'a', "With --commit: replace the status as well"),
-    value("validate-with", 'v', "With --create-empty: the schema"),
-    opt("locally", ' ', Value::No, "").implied("shadow CIBs are files of this machine"),
+    value("validate-with", 'v', "With --create-empty: schema to use"),
+    opt("locally", ' ', Value::No, "").implied("shadow CIBs are local files"),
 ];
 
 const COMMANDS: [&str; 11] = [

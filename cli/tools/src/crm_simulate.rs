@@ -30,37 +30,37 @@ use state::State;
 pub use course::{Course, simulate};
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    flag("run", 'R', "Show what would be done"),
-    flag("simulate", 'S', "Show what would be done, and the state afterwards"),
-    flag("in-place", 'X', "As --simulate, and write the resulting state back to its source"),
+    flag("run", 'R', "Show the planned actions"),
+    flag("simulate", 'S', "Simulate the planned actions and show the resulting state"),
+    flag("in-place", 'X', "Like --simulate, but write the resulting state back to the input"),
     flag("show-attrs", 'A', "Show node attributes"),
     flag("show-failcounts", 'c', "Show failures"),
     flag("show-scores", 's', "Show scores"),
-    flag("show-utilization", 'U', "Show the capacity of nodes, and what resources need of it"),
-    value("profile", 'P', "Measure planning for all XML files of a directory"),
-    value("repeat", 'N', "With --profile: plan this often"),
-    flag("pending", 'j', "").implied("operations under way are always shown"),
+    flag("show-utilization", 'U', "Show node capacity and resource utilization"),
+    value("profile", 'P', "Profile the scheduler on all XML files in a directory"),
+    value("repeat", 'N', "With --profile: number of repetitions"),
+    flag("pending", 'j', "").implied("pending operations are always shown"),
     value("node-up", 'u', "Assume that a node comes up"),
     value("node-down", 'd', "Assume that a node leaves"),
     value("node-fail", 'f', "Assume that a node fails"),
-    value("op-inject", 'i', "Assume a result: RESOURCE_OPERATION_INTERVAL@NODE=CODE"),
+    value("op-inject", 'i', "Inject an operation result: RESOURCE_OPERATION_INTERVAL@NODE=CODE"),
     value("op-fail", 'F', "Assume that an operation fails: RESOURCE_OPERATION_INTERVAL@NODE=CODE"),
-    value("set-datetime", 't', "Assume this time"),
-    value("quorum", 'q', "Assume that the cluster has quorum, or has not"),
-    value("watchdog", 'w', "Assume that nodes have a watchdog, or have not"),
+    value("set-datetime", 't', "Use this date and time instead of now"),
+    value("quorum", 'q', "Set whether the cluster has quorum"),
+    value("watchdog", 'w', "Set whether nodes have a watchdog"),
     value("ticket-grant", 'g', "Assume that a ticket is granted"),
     value("ticket-revoke", 'r', "Assume that a ticket is revoked"),
     value("ticket-standby", 'b', "Assume that a ticket is put into standby"),
     value("ticket-activate", 'e', "Assume that a ticket is activated"),
-    value("save-input", 'I', "Write the state before to this file"),
-    value("save-output", 'O', "Write the state after to this file"),
+    value("save-input", 'I', "Write the input state to this file"),
+    value("save-output", 'O', "Write the resulting state to this file"),
     value("save-graph", 'G', "Write the transition graph to this file"),
-    value("save-dotfile", 'D', "Write a drawing of the graph to this file"),
-    flag("all-actions", 'a', "Draw optional actions as well"),
-    flag("live-check", 'L', "Read the state of the running cluster (or of CIB_shadow, CIB_file)"),
+    value("save-dotfile", 'D', "Write the transition graph to this file in DOT format"),
+    flag("all-actions", 'a', "Include optional actions in the DOT graph"),
+    flag("live-check", 'L', "Read the state from the running cluster (or from CIB_shadow or CIB_file)"),
     value("xml-file", 'x', "Read the state from this file"),
-    opt("xml-text", ' ', Value::Required, "Use this text as the state"),
-    flag("xml-pipe", 'p', "Read the state from the standard input"),
+    opt("xml-text", ' ', Value::Required, "Read the state from this string"),
+    flag("xml-pipe", 'p', "Read the state from standard input"),
     flag("quiet", 'Q', "Print only what was requested"),
 ];
 
@@ -194,7 +194,7 @@ impl Session<'_> {
             }
         }
         if cib_store::acl::required(&cib::user()) {
-            let text = "--in-place is for users who may read and change the whole CIB";
+            let text = "--in-place requires read and write access to the whole CIB";
             return Err(ToolError::new(exit::INSUFFICIENT_PRIV, text));
         }
         // The state of a running cluster cannot be written back.

@@ -9,10 +9,10 @@ use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("query", 'G', "Print whether the node is in standby"),
-    value("update", 'v', "Set it: on or off"),
+    value("update", 'v', "Set standby to on or off"),
     flag("delete", 'D', "Delete the setting"),
-    value("node", 'N', "The node, if it is not the local one"),
-    value("lifetime", 'l', "forever or reboot"),
+    value("node", 'N', "Node to operate on (default: the local node)"),
+    value("lifetime", 'l', "Lifetime of the setting: forever or reboot"),
     value("id", 'i', "Id of the nvpair"),
     flag("get-value", ' ', "").alias("query"),
     value("attr-value", ' ', "").alias("update"),

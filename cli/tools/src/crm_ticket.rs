@@ -16,23 +16,23 @@ use crate::tickets;
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("info", 'l', "Print tickets"),
     flag("details", 'L', "Print tickets with all attributes"),
-    flag("raw", 'w', "Print names of tickets"),
+    flag("raw", 'w', "Print ticket names"),
     flag("query-xml", 'q', "Print the state as XML"),
-    flag("constraints", 'c', "Print the constraints that use it, as XML"),
-    flag("grant", 'g', "Grant it to this cluster"),
-    flag("revoke", 'r', "Revoke it from this cluster"),
-    flag("standby", 's', "Put it into standby on this cluster"),
-    flag("activate", 'a', "Take it out of standby on this cluster"),
+    flag("constraints", 'c', "Print the constraints that use the ticket, as XML"),
+    flag("grant", 'g', "Grant the ticket to this cluster"),
+    flag("revoke", 'r', "Revoke the ticket from this cluster"),
+    flag("standby", 's', "Put the ticket into standby on this cluster"),
+    flag("activate", 'a', "Take the ticket out of standby on this cluster"),
     value("get-attr", 'G', "Print this attribute"),
     value("set-attr", 'S', "Set this attribute"),
     value("delete-attr", 'D', "Delete this attribute"),
-    flag("cleanup", 'C', "Delete what this cluster knows of the ticket"),
-    value("attr-value", 'v', "With --set-attr: the value"),
+    flag("cleanup", 'C', "Delete the ticket's state from this cluster"),
+    value("attr-value", 'v', "With --set-attr: value to set"),
     value("default", 'd', "With --get-attr: value to print if none is set"),
-    value("ticket", 't', "The ticket"),
-    flag("force", 'f', "Do it even if it is dangerous"),
-    value("set-name", 'n', "").idle("the attributes of a ticket are not in a block"),
-    value("nvpair", 'i', "").idle("the attributes of a ticket have no ids"),
+    value("ticket", 't', "Ticket to operate on"),
+    flag("force", 'f', "Force a dangerous operation"),
+    value("set-name", 'n', "").idle("ticket attributes are not stored in a set"),
+    value("nvpair", 'i', "").idle("ticket attributes have no ids"),
     opt("quiet", 'Q', Value::No, ""),
     value("xml-file", 'x', "Read the CIB from this file"),
 ];
@@ -145,12 +145,12 @@ fn changes(given: &Given) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
 fn refuse(ticket: &str, grants: bool, out: &mut Out) -> ToolError {
     out.error(&match grants {
         true => format!(
-            "This command cannot know whether ticket '{ticket}' is granted to another site already. \
-             If you grant it by hand, make sure first that no other site has it; then use --force."
+            "This command cannot check whether ticket '{ticket}' is already granted to another site. \
+             Before granting it manually, make sure that no other site holds it; then use --force."
         ),
         false => format!(
-            "Without ticket '{ticket}', this site stops, demotes or fences what depends on it: see \
-             crm_ticket --ticket {ticket} --constraints. If you want that, use --force."
+            "Without ticket '{ticket}', this site stops, demotes or fences the dependent resources: see \
+             crm_ticket --ticket {ticket} --constraints. To proceed, use --force."
         ),
     });
     ToolError::new(exit::UNSAFE, "Ticket modification not allowed without --force")

@@ -20,8 +20,8 @@ use crate::output::Out;
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("live-check", 'L', "Check the running cluster's configuration"),
     value("xml-file", 'x', "Check this file"),
-    flag("xml-pipe", 'p', "Check the standard input"),
-    value("xml-text", 'X', "Check this text"),
+    flag("xml-pipe", 'p', "Check XML from standard input"),
+    value("xml-text", 'X', "Check this XML string"),
     value("save-xml", 'S', "Save the checked CIB to this file"),
 ];
 

@@ -23,10 +23,11 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("status", 'S', Value::Optional, "Print the state of the controller of a node"),
     flag("pacemakerd", 'P', "Print the state of the local daemon"),
     flag("dc_lookup", 'D', "Print the name of the DC"),
-    opt("nodes", 'N', Value::Optional, "Print the nodes: all, or some of cluster,guest,remote"),
+    opt("nodes", 'N', Value::Optional, "List nodes: all, or a comma-separated list of the types \
+        cluster,guest,remote"),
     flag("bash-export", 'B', "Print nodes as shell commands"),
-    value("timeout", 't', "How long to wait"),
-    value("ipc-name", 'i', "").idle("the daemon knows who asks"),
+    value("timeout", 't', "Maximum time to wait"),
+    value("ipc-name", 'i', "").idle("the daemon identifies clients itself"),
     flag("health", 'H', ""),
     opt("quiet", 'q', Value::No, "Print only names"),
 ];
@@ -172,7 +173,7 @@ fn status(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 fn state_of(given: &Given, node: &str, info: &Info) -> Result<(String, String), ToolError> {
     let mut names = info.nodes.iter().map(|(_, name, _)| name);
     let Some(name) = names.find(|name| name.eq_ignore_ascii_case(node)) else {
-        let text = format!("{node} is not a node of the cluster that {} sees", info.name);
+        let text = format!("{node} is not a cluster node known to {}", info.name);
         return Err(ToolError::new(exit::NOHOST, text));
     };
     let state = match ping(given, |_| Some(name.clone()))?.state {

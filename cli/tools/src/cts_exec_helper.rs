@@ -22,16 +22,16 @@ pub(crate) const OPTIONS: &[Opt] = &[
         "register_rsc, unregister_rsc, get_rsc_info, exec, cancel, metadata, list_agents or \
          list_ocf_providers",
     ),
-    value("resource", 'r', "The resource's id"),
-    value("class", 'C', "The class of its agent"),
-    value("provider", 'P', "The provider of its agent"),
-    value("type", 'T', "The name of its agent"),
-    value("action", 'a', "The action"),
-    value("interval", 'i', "Its interval; once if there is none"),
-    value("start-delay", 's', "Milliseconds to wait before it"),
-    value("timeout", 't', "Milliseconds that one run, or an event, may take"),
-    value("param-key", 'k', "The name of a parameter"),
-    value("param-value", 'v', "The value of the parameter before it"),
+    value("resource", 'r', "Resource id"),
+    value("class", 'C', "Agent class"),
+    value("provider", 'P', "Agent provider"),
+    value("type", 'T', "Agent name"),
+    value("action", 'a', "Action to execute"),
+    value("interval", 'i', "Interval of the action (default: run once)"),
+    value("start-delay", 's', "Delay before the action, in milliseconds"),
+    value("timeout", 't', "Timeout for one execution or an event, in milliseconds"),
+    value("param-key", 'k', "Parameter name"),
+    value("param-value", 'v', "Value of the preceding parameter"),
     flag("no-wait", 'w', "Do not wait for the result"),
     flag("notify-caller", 'n', "Do not report the results to other clients"),
     flag("notify-changes", 'o', "Report the result of a recurring operation only if it changes"),
@@ -43,7 +43,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("is-running", 'R', ""),
     value("cancel-call-id", 'x', "").idle("an operation is cancelled by its action and interval"),
     flag("quiet", 'Q', ""),
-    flag("tls", 'S', "").idle("the executor is on this host"),
+    flag("tls", 'S', "").idle("the executor is local"),
 ];
 
 /// Default timeout.
@@ -124,7 +124,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 
 fn command(call: &str, given: &Given, timeout_ms: u64) -> Result<Command, ToolError> {
     let needed = |name: &str| {
-        let usage = || ToolError::new(exit::ERROR, format!("--{name} is needed for {call}"));
+        let usage = || ToolError::new(exit::ERROR, format!("--{name} is required for {call}"));
         given.get(name).map(str::to_owned).ok_or_else(usage)
     };
     let id = needed("resource")?;
@@ -168,11 +168,11 @@ fn configured_params(id: &str) -> Result<Vec<(String, String)>, ToolError> {
 
 fn agent(given: &Given) -> Result<agents::Agent, ToolError> {
     let wrong = |text: &str| ToolError::new(exit::ERROR, text);
-    let class = given.get("class").ok_or_else(|| wrong("--class is needed"))?.to_owned();
-    let name = given.get("type").ok_or_else(|| wrong("--type is needed"))?.to_owned();
+    let class = given.get("class").ok_or_else(|| wrong("--class is required"))?.to_owned();
+    let name = given.get("type").ok_or_else(|| wrong("--type is required"))?.to_owned();
     let provider = given.get("provider").filter(|_| class == "ocf").map(str::to_owned);
     if class == "ocf" && provider.is_none() {
-        return Err(wrong("agents of the class ocf have a --provider"));
+        return Err(wrong("--provider is required for class ocf"));
     }
     Ok(agents::Agent { class, provider, name })
 }
@@ -186,7 +186,7 @@ fn number(given: &Given, name: &str) -> Result<Option<u64>, ToolError> {
 }
 
 fn connect() -> Result<Client, ToolError> {
-    let none = || ToolError::new(exit::ERROR, "no executor runs alone on this host");
+    let none = || ToolError::new(exit::ERROR, "no standalone executor is running on this host");
     Client::connect_to_alone(EXECUTOR).ok_or_else(none)
 }
 
@@ -202,7 +202,7 @@ fn refusal(error: Error) -> ToolError {
 fn limit(ms: u64) {
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(ms));
-        complain!("the event has not occurred within {ms} ms");
+        complain!("the event did not occur within {ms} ms");
         process::exit(exit::TIMEOUT);
     });
 }

@@ -9,11 +9,11 @@ use crate::live::ask;
 use crate::output::{Element, Out, RELEASE};
 
 pub(crate) const OPTIONS_OF_DAEMONS: &[Opt] =
-    &[flag("standalone", 's', "").idle("the daemons are one program")];
+    &[flag("standalone", 's', "").idle("all components run in a single daemon")];
 
 pub(crate) const ALONE_OPTIONS: &[Opt] = &[
-    flag("stand-alone", 's', "Run alone, without a cluster"),
-    flag("stand-alone-w-cpg", 'c', "").idle("a daemon that runs alone joins no cluster"),
+    flag("stand-alone", 's', "Run standalone, without a cluster"),
+    flag("stand-alone-w-cpg", 'c', "").idle("a standalone daemon does not join a cluster"),
     value("logfile", 'l', "Log to this file as well"),
 ];
 
@@ -71,24 +71,24 @@ pub fn remote(name: &str, args: &[String]) -> Option<Remote> {
 /// Handles invocations of the remote node daemon that [`remote`] does not accept.
 pub(crate) fn remote_refused(_: &Given, out: &mut Out) -> i32 {
     out.fail(
-        "--port needs a number from 1 to 65535, and no other arguments are allowed; see --help",
+        "--port requires a number from 1 to 65535, and no other arguments are allowed; see --help",
     );
     exit::USAGE
 }
 
 pub(crate) const PACEMAKERD_OPTIONS: &[Opt] = &[
     flag("features", 'F', "Show the features of this release"),
-    flag("foreground", 'f', "").implied("systemd has the daemon in the background"),
+    flag("foreground", 'f', "").implied("the daemon always runs in the foreground, under systemd"),
     value("pid-file", 'p', "").idle("no pid file is written"),
     flag("standby", 's', "").idle("set PCMK_node_start_state=standby for 'systole daemon'"),
-    flag("shutdown", 'S', "Leave the cluster and end the daemon"),
+    flag("shutdown", 'S', "Leave the cluster and stop the daemon"),
 ];
 
 pub(crate) const COROSYNC_OPTIONS: &[Opt] = &[
     flag("show-version", 'v', "Show the version"),
     flag("test-config", 't', "Check corosync.conf"),
-    value("config", 'c', "With --test-config: this file rather than /etc/corosync/corosync.conf"),
-    flag("foreground", 'f', "").implied("systemd has the daemon in the background"),
+    value("config", 'c', "With --test-config: check this file instead of /etc/corosync/corosync.conf"),
+    flag("foreground", 'f', "").implied("the daemon always runs in the foreground, under systemd"),
 ];
 
 /// Pacemaker's name for the daemon of a remote node.
@@ -200,10 +200,10 @@ fn test_config(path: &str, out: &mut Out) -> i32 {
 
 fn not_started(name: &str, out: &mut Out) -> i32 {
     let alone = match crm_ipc::ALONE.contains(&name) {
-        true => ", or alone, without a cluster, with --stand-alone",
+        true => ", or run it without a cluster by using --stand-alone",
         false => "",
     };
-    out.fail(&format!("{name} is part of the one daemon: start it with 'systole daemon'{alone}"));
+    out.fail(&format!("{name} is built into the Systole daemon: start it with 'systole daemon'{alone}"));
     exit::USAGE
 }
 
@@ -212,7 +212,7 @@ fn metadata(daemon: &str) -> Element {
         "pacemaker-based" => (Some(Part::Cib), "Cluster options of the CIB manager"),
         "pacemaker-controld" => (Some(Part::Controller), "Cluster options of the controller"),
         "pacemaker-schedulerd" => (Some(Part::Scheduler), "Cluster options of the policy engine"),
-        _ => (None, "Parameters that all fencing devices have"),
+        _ => (None, "Parameters common to all fencing devices"),
     };
     let mut parameters = Element::new("parameters");
     let options: Vec<&OptionDef> = match part {

@@ -217,7 +217,7 @@ fn digits(text: &str) -> Option<i64> {
 fn parse_day(text: &str, whole: &str) -> Option<i64> {
     let negative = text.starts_with('-');
     let parts: Vec<&str> = text.trim_start_matches('-').split('-').collect();
-    let bad = || refuse_date(whole, "the date is not in a known form");
+    let bad = || refuse_date(whole, "the date format is not recognized");
     let year_of = |part: &str| -> Option<i64> {
         let year = digits(part)?;
         let shown = if negative { (1i64 << 32) - year } else { year };

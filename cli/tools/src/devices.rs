@@ -88,7 +88,7 @@ pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
         }
         None => Err(ToolError::new(
             exit::NOSUCH,
-            format!("the fence agent {agent} is not installed here"),
+            format!("the fence agent {agent} is not installed on this node"),
         )),
     }
 }
@@ -114,7 +114,7 @@ fn start(command: &mut Command, options: &Options) -> std::io::Result<Child> {
 }
 
 fn named(given: &Given) -> Result<&str, ToolError> {
-    given.get("agent").ok_or_else(|| ToolError::new(exit::USAGE, "--agent is needed"))
+    given.get("agent").ok_or_else(|| ToolError::new(exit::USAGE, "--agent is required"))
 }
 
 pub(crate) fn metadata(given: &Given, out: &mut Out) -> Result<(), ToolError> {
@@ -201,7 +201,7 @@ pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
     let (status, said) = judge(&mut command, &options, patience)?;
     match status.success() {
         true => Ok(()),
-        false => Err(complaint(&said).unwrap_or("it gives no reason").to_owned()),
+        false => Err(complaint(&said).unwrap_or("the agent reported no reason").to_owned()),
     }
 }
 
@@ -227,7 +227,7 @@ pub(crate) fn judge(
             None => {
                 // The agent may have just exited.
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(format!("it takes longer than {} s", patience.as_secs()));
+                return Err(format!("timed out after {} s", patience.as_secs()));
             }
         }
     };
@@ -245,17 +245,17 @@ fn asked(device: &Device, action: &str) -> Result<String, ToolError> {
         return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
     }
     let stderr = String::from_utf8_lossy(&done.stderr).into_owned();
-    let why = complaint(&stderr).unwrap_or("it gives no reason");
+    let why = complaint(&stderr).unwrap_or("the agent reported no reason");
     Err(ToolError::new(
         exit::ERROR,
-        format!("the device {} does not answer '{action}': {why}", device.id),
+        format!("the device {} failed to execute '{action}': {why}", device.id),
     ))
 }
 
 pub(crate) fn query(id: &str, out: &mut Out) -> Result<(), ToolError> {
     let device = device(id)?;
     asked(&device, "monitor")?;
-    out.line(&format!("The device {id} answers"));
+    out.line(&format!("Device {id} is responding"));
     Ok(())
 }
 
@@ -271,7 +271,7 @@ pub(crate) fn list_targets(id: &str, out: &mut Out) -> Result<(), ToolError> {
             names.lines().filter_map(first).filter(|name| !name.is_empty()).collect()
         }
         HostCheck::Status => {
-            let text = format!("device {id} can only be asked about one node at a time");
+            let text = format!("device {id} can only be queried for one node at a time");
             return Err(ToolError::new(exit::ERROR, text));
         }
         HostCheck::None => {

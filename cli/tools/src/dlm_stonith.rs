@@ -64,14 +64,14 @@ impl Loss {
                 Some(("node", id)) => node = id.parse().ok(),
                 Some(("fail_time", time)) => at_s = time.parse().ok(),
                 _ => {
-                    let text = format!("'{line}' is neither node=ID nor fail_time=SECONDS");
+                    let text = format!("invalid input line '{line}': expected node=ID or fail_time=SECONDS");
                     return Err(usage(text));
                 }
             }
         }
         match (node, at_s) {
             (Some(node), Some(at_s)) => Ok(Loss { node, at_s }),
-            _ => Err(usage("the standard input needs node=ID and fail_time=SECONDS".to_owned())),
+            _ => Err(usage("standard input must contain node=ID and fail_time=SECONDS".to_owned())),
         }
     }
 
@@ -103,7 +103,7 @@ impl Loss {
             }
             sleep(Duration::from_secs(1));
         }
-        let text = format!("node {} has not been fenced within {PATIENCE_S} s", self.node);
+        let text = format!("node {} was not fenced within {PATIENCE_S} s", self.node);
         Err(ToolError::new(exit::TIMEOUT, text))
     }
 

@@ -6,16 +6,16 @@ use crate::exit;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
-    flag("now", 'n', "The current time"),
-    value("date", 'd', "This date"),
-    value("period", 'p', "This period"),
-    value("duration", 'D', "This duration"),
-    value("expected", 'E', "Fail if the result is not this"),
-    flag("seconds", 's', "As seconds since the year 0"),
-    flag("epoch", 'S', "As seconds since 1970"),
-    flag("local", 'L', "In its own time zone"),
-    flag("ordinal", 'O', "As year and day of the year"),
-    flag("week", 'W', "As year, week and day of the week"),
+    flag("now", 'n', "Show the current time"),
+    value("date", 'd', "Parse and show this date"),
+    value("period", 'p', "Parse and show this period"),
+    value("duration", 'D', "Parse and show this duration"),
+    value("expected", 'E', "Fail if the result differs from this text"),
+    flag("seconds", 's', "Show the result as seconds since the year 0"),
+    flag("epoch", 'S', "Show the result as seconds since 1970"),
+    flag("local", 'L', "Show the result in its original time zone"),
+    flag("ordinal", 'O', "Show the result as an ordinal date (year and day of the year)"),
+    flag("week", 'W', "Show the result as a week date (year, week and day of the week)"),
 ];
 
 /// Seconds from the start of the year 0 to 1970.

@@ -49,7 +49,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), String> {
     read.map_err(|e| format!("{source}: {e}"))?;
     write(Path::new(path), &key).map_err(|e| match e.kind() {
         std::io::ErrorKind::AlreadyExists => {
-            format!("{path} exists already; remove it first if all nodes are to get a new key")
+            format!("{path} already exists; to generate a new key for all nodes, remove it first")
         }
         _ => format!("{path}: {e}"),
     })?;

@@ -131,7 +131,7 @@ pub const TABLE: &[Tool] = &[
         "cibsecret",
         cibsecret::OPTIONS,
         cibsecret::run,
-        "Keeps secret parameters of resources outside of the CIB",
+        "Stores secret resource parameters outside the CIB",
     )
     .with_words(),
     tool("corosync", daemons::COROSYNC_OPTIONS, daemons::corosync, "The membership layer"),
@@ -152,9 +152,9 @@ pub const TABLE: &[Tool] = &[
         "corosync-cpgtool",
         cpgtool::OPTIONS,
         cpgtool::run,
-        "Shows the process groups of programs",
+        "Shows process groups and their members",
     ),
-    tool("corosync-keygen", keygen::OPTIONS, keygen::run, "Creates the key of a cluster"),
+    tool("corosync-keygen", keygen::OPTIONS, keygen::run, "Creates a cluster key"),
     tool(
         "corosync-qdevice-tool",
         qdevice::NODE_OPTIONS,
@@ -204,7 +204,7 @@ pub const TABLE: &[Tool] = &[
         "crm_resource",
         crm_resource::OPTIONS,
         crm_resource::run,
-        "Shows and changes resources, and where they run",
+        "Shows and changes resources and their placement",
     )
     .with_words(),
     tool("crm_rule", crm_rule::OPTIONS, crm_rule::run, "Checks whether rules are in effect"),
@@ -212,9 +212,10 @@ pub const TABLE: &[Tool] = &[
         "crm_shadow",
         crm_shadow::OPTIONS,
         crm_shadow::run,
-        "Works on a copy of the cluster's configuration",
+        "Manages shadow copies of the cluster's configuration",
     ),
-    tool("crm_standby", crm_standby::OPTIONS, crm_standby::run, "Puts nodes into standby and back")
+    tool("crm_standby", crm_standby::OPTIONS, crm_standby::run, "Puts nodes into standby and takes them \
+        out of it")
         .with_abbreviations(),
     tool(
         "crm_simulate",
@@ -239,20 +240,20 @@ pub const TABLE: &[Tool] = &[
         "cts-exec-helper",
         cts_exec_helper::OPTIONS,
         cts_exec_helper::run,
-        "Makes one call to an executor that runs alone",
+        "Sends one request to a standalone executor",
     ),
     tool(
         "dlm_stonith",
         &[],
         dlm_stonith::run,
-        "Has the cluster fence nodes for the distributed lock manager",
+        "Requests fencing on behalf of the distributed lock manager",
     ),
     tool("iso8601", iso8601::OPTIONS, iso8601::run, "Shows dates, durations and periods"),
     tool(
         "pacemaker-attrd",
         daemons::ALONE_OPTIONS,
         daemons::silent_daemon,
-        "An attribute manager that runs alone",
+        "Runs a standalone attribute manager",
     )
     .with_words(),
     tool(
@@ -273,21 +274,21 @@ pub const TABLE: &[Tool] = &[
         "pacemaker-execd",
         daemons::ALONE_OPTIONS,
         daemons::silent_daemon,
-        "An executor that runs alone",
+        "Runs a standalone executor",
     )
     .with_words(),
     tool(
         "pacemaker-fenced",
         daemons::ALONE_OPTIONS,
         daemons::daemon,
-        "Parameters of fencing devices, and a fencer that runs alone",
+        "Shows fencing device parameters, or runs a standalone fencer",
     )
     .with_words(),
     tool(
         "pacemaker-remoted",
         daemons::REMOTE_OPTIONS,
         daemons::remote_refused,
-        "Runs resources for a cluster that this host is not a member of",
+        "Runs resources on this host as a remote node of a cluster",
     )
     .with_words(),
     tool(
@@ -335,7 +336,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
     match TABLE.iter().find(|t| t.name == name) {
         Some(tool) => start(tool, args),
         None => {
-            complain!("{name}: not a known tool");
+            complain!("{name}: unknown tool");
             127
         }
     }
@@ -363,7 +364,7 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
     }
     // Pacemaker's tools ignore extra arguments, so scripts may pass some.
     if let (false, Some(word)) = (tool.takes_words, given.rest.first()) {
-        out.fail(&format!("warning: '{word}' has no effect: it belongs to no option"));
+        out.fail(&format!("warning: '{word}' has no effect: unexpected argument"));
     }
     let code = if given.has("help") || given.has("help-all") {
         print_help(tool, &mut out);

@@ -52,15 +52,15 @@ fn failure(text: String) -> ToolError {
 fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, ToolError> {
     match exchange(stream, words) {
         Ok(Some(Response::Failed(error))) if error == u32::from(CS::Access) => Err(failure(
-            "this user may not ask: only root, members of the group haclient and those in the section \
-             uidgid of corosync.conf may"
+            "permission denied: only root, members of the group haclient and users in the uidgid section \
+             of corosync.conf have access"
                 .to_owned(),
         )),
         Ok(Some(Response::Failed(error))) => {
-            Err(failure(format!("the daemon refuses with Corosync's error {error}; try again")))
+            Err(failure(format!("the daemon rejected the request with Corosync error {error}; try again")))
         }
         Ok(response) => response.ok_or_else(ToolError::unexpected_response),
-        Err(error) => Err(failure(format!("the daemon does not answer: {error}"))),
+        Err(error) => Err(failure(format!("no response from the daemon: {error}"))),
     }
 }
 

@@ -160,11 +160,11 @@ pub(crate) fn limit_time(given: &Given) -> Result<(), ToolError> {
     let Some(text) = given.get("timeout") else { return Ok(()) };
     let ms = u64::from(cib_model::parse_interval_ms(Some(text)));
     if ms == 0 {
-        return Err(ToolError::new(exit::USAGE, format!("--timeout={text} is not a duration")));
+        return Err(ToolError::new(exit::USAGE, format!("--timeout={text} is not a valid duration")));
     }
     let wait = move || {
         std::thread::sleep(Duration::from_millis(ms));
-        complain!("no answer within {ms} ms; what was asked for may still be done");
+        complain!("no response within {ms} ms; the request may still complete");
         std::process::exit(exit::TIMEOUT);
     };
     std::thread::spawn(wait);

@@ -53,7 +53,7 @@ impl From<ErrorKind> for Failure {
 fn search(place: &Place, id: Option<&str>, name: Option<&str>) -> Result<String, StoreError> {
     let section = if place.section == "tickets" { "status" } else { &place.section };
     let base = cib_store::section_path(section)
-        .ok_or(StoreError::new(ErrorKind::Invalid, format!("there is no section {section}")))?;
+        .ok_or(StoreError::new(ErrorKind::Invalid, format!("section {section} does not exist")))?;
     let mut path = format!("/{base}");
     let mut set = place.set_type.clone().unwrap_or("instance_attributes".into());
     match place.section.as_str() {

@@ -40,7 +40,7 @@ pub fn print_with_controls(text: &str) {
     GONE.store(true, Ordering::Relaxed);
     if error.kind() != ErrorKind::BrokenPipe {
         FAILED.store(true, Ordering::Relaxed);
-        complain(format_args!("systole: the results cannot be written: {error}\n"));
+        complain(format_args!("systole: cannot write the output: {error}\n"));
     }
 }
 

@@ -14,7 +14,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) const NODE_OPTIONS: &[Opt] = &[
     flag("status", 's', "Show the state of the quorum device"),
-    flag("verbose", 'v', "Show more"),
+    flag("verbose", 'v', "Show more details"),
     value("socket", 'p', "The socket of the quorum device"),
     flag("shutdown", 'H', ""),
     opt("help", 'h', Value::No, ""),
@@ -23,10 +23,10 @@ pub(crate) const NODE_OPTIONS: &[Opt] = &[
 pub(crate) const WITNESS_OPTIONS: &[Opt] = &[
     flag("status", 's', "Show the state of the witness"),
     flag("list", 'l', "Show the connected nodes"),
-    value("cluster", 'c', "With -l: only the nodes of this cluster"),
-    flag("verbose", 'v', "Show more"),
+    value("cluster", 'c', "With -l: show only the nodes of this cluster"),
+    flag("verbose", 'v', "Show more details"),
     value("socket", 'p', "The socket of the witness"),
-    flag("shutdown", 'H', "End the witness"),
+    flag("shutdown", 'H', "Shut down the witness"),
     opt("help", 'h', Value::No, ""),
 ];
 
@@ -43,7 +43,7 @@ pub(crate) fn of_witness(given: &Given, out: &mut Out) -> i32 {
 fn ask(given: &Given, out: &mut Out, socket: &str, missing: &str) -> i32 {
     let commands = ["status", "list", "shutdown"];
     let Some(command) = commands.into_iter().rfind(|command| given.has(command)) else {
-        out.fail("nothing to do; use -s for the state");
+        out.fail("nothing to do; use -s to show the state");
         return exit::USAGE;
     };
     let mut line = command.to_owned();
@@ -67,7 +67,7 @@ fn ask(given: &Given, out: &mut Out, socket: &str, missing: &str) -> i32 {
                 exit::ERROR
             }
             None => {
-                out.fail("the answer is not complete");
+                out.fail("incomplete response");
                 exit::ERROR
             }
         },

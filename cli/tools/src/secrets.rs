@@ -30,7 +30,7 @@ pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
         let failed = |e| {
             ToolError::new(
                 exit::OSFILE,
-                format!("{place} has no secret here: {}: {e}", path.display()),
+                format!("{place} has no secret on this node: {}: {e}", path.display()),
             )
         };
         std::fs::read_to_string(path).map_err(failed)

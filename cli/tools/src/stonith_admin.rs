@@ -16,43 +16,43 @@ use crate::show::{Fencing, time_text};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value("reboot", 'B', "Reboot a node"),
-    value("fence", 'F', "Switch a node off"),
-    value("unfence", 'U', "Switch a node on"),
+    value("fence", 'F', "Power off a node"),
+    value("unfence", 'U', "Power on a node"),
     value("confirm", 'C', "Confirm that a node is down"),
     value(
         "history",
         'H',
-        "Show the last fence of a node (* for any); with --verbose, its whole history",
+        "Show a node's last fencing action (* for all nodes); with --verbose, its full history",
     ),
     value("last", 'h', "Show when a node was last fenced, with --quiet in seconds since 1970"),
-    flag("cleanup", 'c', "With --history: delete it"),
-    flag("broadcast", 'b', "With --history: ask all nodes")
-        .implied("every node has the whole history"),
+    flag("cleanup", 'c', "With --history: delete the history"),
+    flag("broadcast", 'b', "With --history: query all nodes")
+        .implied("every node has the full history"),
     flag("list-registered", 'L', "List all devices"),
     value("list", 'l', "List the devices that can fence a node"),
     flag("list-installed", 'I', "List the installed agents"),
     value("list-targets", 's', "List the nodes that a device can fence"),
-    value("query", 'Q', "Check whether a device answers"),
+    value("query", 'Q', "Check whether a device responds"),
     flag("metadata", 'M', "Show the metadata of --agent"),
-    flag("validate", 'K', "Have --agent check the parameters given with --option"),
+    flag("validate", 'K', "Validate the --option parameters with --agent"),
     value("agent", 'a', "A fence agent, such as fence_ipmilan"),
     value("option", 'o', "A parameter NAME=VALUE"),
-    value("env-option", 'e', "A parameter with the value of OCF_RESKEY_NAME"),
-    value("device", 'v', "A device of a level; with --validate: the one whose secrets are used"),
-    value("timeout", 't', "How long one run of an agent may take"),
-    value("tolerance", ' ', "Do nothing if it was done within this time"),
+    value("env-option", 'e', "Set parameter NAME from the environment variable OCF_RESKEY_NAME"),
+    value("device", 'v', "Device to add to a level; with --validate: the device whose secrets are used"),
+    value("timeout", 't', "Timeout for one agent execution"),
+    value("tolerance", ' ', "Do nothing if the same action succeeded within this time"),
     value("tag", 'T', "A name for the operation in logs and in the history"),
     value(
         "delay",
         'y',
         "Seconds to wait in addition to the devices' delays, -1 for no delay at all",
     ),
-    value("register", 'R', "Add a device to a fencer that runs alone"),
-    value("deregister", 'D', "Remove a device from it"),
-    value("register-level", 'r', "Add --device to a level of it, for a node"),
-    value("deregister-level", 'd', "Remove a level from it"),
-    value("index", 'i', "The number of the level"),
-    flag("as-node-id", 'n', "With --last: the node is named by its id"),
+    value("register", 'R', "Register a device with a standalone fencer"),
+    value("deregister", 'D', "Remove a device from a standalone fencer"),
+    value("register-level", 'r', "Add --device to a node's topology level in a standalone fencer"),
+    value("deregister-level", 'd', "Remove a node's topology level from a standalone fencer"),
+    value("index", 'i', "Topology level number"),
+    flag("as-node-id", 'n', "With --last: interpret the argument as a node id"),
 ];
 
 const COMMANDS: [&str; 17] = [
@@ -114,19 +114,19 @@ fn registration(given: &Given, command: &str, name: String) -> Result<Command, T
     let usage = |text: &str| ToolError::new(exit::USAGE, text);
     let index = || {
         let index = given.get("index").and_then(|text| text.trim().parse().ok());
-        index.ok_or_else(|| usage("--index is needed: the number of the level"))
+        index.ok_or_else(|| usage("--index is required: specify the level number"))
     };
     Ok(match command {
         "register" => Command::AddDevice {
             id: name,
-            agent: given.get("agent").ok_or_else(|| usage("--agent is needed"))?.to_owned(),
+            agent: given.get("agent").ok_or_else(|| usage("--agent is required"))?.to_owned(),
             params: devices::parameters(given)?,
         },
         "deregister" => Command::RemoveDevice { id: name },
         "register-level" => {
             let devices: Vec<String> = given.all("device").into_iter().map(str::to_owned).collect();
             if devices.is_empty() {
-                return Err(usage("--device is needed: a device of the level"));
+                return Err(usage("--device is required: specify a device for the level"));
             }
             Command::AddLevel { target: name, index: index()?, devices }
         }
@@ -136,8 +136,8 @@ fn registration(given: &Given, command: &str, name: String) -> Result<Command, T
 
 /// Changes the devices or levels of a stand-alone fencer.
 fn change(command: Command) -> Result<(), ToolError> {
-    let text = "devices and levels are those of the CIB: configure them there, as with 'pcs \
-                stonith', 'crm configure' or 'systole stonith'";
+    let text = "devices and levels are read from the CIB: configure them there, for example with 'pcs \
+        stonith', 'crm configure' or 'systole stonith'";
     let done = ask_alone(FENCER, &Request::Alone(command));
     done.unwrap_or_else(|| Err(ToolError::new(exit::ERROR, text))).map(|_| ())
 }
@@ -147,7 +147,7 @@ fn query(given: &Given, id: String, out: &mut Out) -> Result<(), ToolError> {
     match ask_alone(FENCER, &Request::Alone(ask)) {
         Some(response) => {
             response?;
-            out.line(&format!("The device {id} answers"));
+            out.line(&format!("Device {id} is responding"));
             Ok(())
         }
         None => devices::query(&id, out),
@@ -188,7 +188,7 @@ fn delay_ms(given: &Given) -> Result<Option<u64>, ToolError> {
         Ok(-1) => Ok(None),
         Ok(seconds @ 0..) => Ok(Some(seconds.unsigned_abs().saturating_mul(1000))),
         _ => {
-            let text = format!("--delay={text} is neither a number of seconds nor -1");
+            let text = format!("invalid --delay={text}: expected a number of seconds or -1");
             Err(ToolError::new(exit::USAGE, text))
         }
     }

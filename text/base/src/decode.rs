@@ -26,7 +26,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, DecodeError> {
         (None, None) => utf8(bytes)?,
     };
     if let Some(at) = text.find('\0') {
-        let reason = format!("it has a NUL character, so this is not text; {SAVE}");
+        let reason = format!("the input contains a NUL character, so it is not text; {SAVE}");
         return Err(DecodeError::after(&text[..at], reason));
     }
     xml::without_doctype(normalized(text))
@@ -76,7 +76,7 @@ impl Wide {
             return Err(DecodeError::after("", format!("UTF-32 is not supported; {SAVE}")));
         };
         let invalid =
-            |text: &str| DecodeError::after(text, format!("it is not valid UTF-16; {SAVE}"));
+            |text: &str| DecodeError::after(text, format!("the input is not valid UTF-16; {SAVE}"));
         let (pairs, rest) = bytes.as_chunks::<2>();
         let mut text = String::with_capacity(pairs.len());
         for found in char::decode_utf16(pairs.iter().copied().map(unit)) {
@@ -95,7 +95,8 @@ fn declared(bytes: Vec<u8>, name: &str) -> Result<String, DecodeError> {
     // A file that declares UTF-16 here was converted without updating its declaration.
     let is_like_utf8 = key.starts_with("utf") || key.ends_with("ascii") || bytes.is_ascii();
     if !is_like_utf8 {
-        let reason = format!("the encoding {name} is not supported; {SAVE}, and declare that");
+        let reason = format!("the encoding {name} is not supported; {SAVE}, and update its encoding \
+            declaration");
         return Err(DecodeError::after("", reason));
     }
     utf8(bytes)
@@ -117,8 +118,8 @@ fn utf8(bytes: Vec<u8>) -> Result<String, DecodeError> {
         text.push_str(chunk.valid());
         if let (Some(byte), false) = (chunk.invalid().first(), place.is_comment()) {
             let reason = format!(
-                "the byte 0x{byte:02x} is not UTF-8, and is not in a comment; {SAVE}, for example \
-                 with 'iconv -f ISO-8859-1 -t UTF-8'"
+                "the byte 0x{byte:02x} is not UTF-8 and is outside a comment; {SAVE}, for example with \
+                 'iconv -f ISO-8859-1 -t UTF-8'"
             );
             return Err(DecodeError::after(&text, reason));
         }

@@ -44,7 +44,7 @@ impl Lookalike {
     pub fn remedy(self) -> &'static str {
         match self {
             Lookalike::Space(_) => "replace it with an ordinary space",
-            Lookalike::Quote(_) => "use a straight quote, or none",
+            Lookalike::Quote(_) => "use a straight quote, or remove it",
             Lookalike::Invisible(_) => "type the text again",
         }
     }

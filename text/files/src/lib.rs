@@ -27,7 +27,7 @@ pub enum Cause {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The file exceeds this many bytes.
-    #[error("it is larger than {} MiB", .0 >> 20)]
+    #[error("the file is larger than {} MiB", .0 >> 20)]
     TooLarge(u64),
     /// The file is not text in a supported encoding.
     #[error(transparent)]

@@ -83,13 +83,13 @@ pub(crate) async fn log_in(
     login: Login,
 ) -> Result<(User, HeaderValue), Problem> {
     let Ok(_check) = access.checks.try_acquire() else {
-        let text = "too many passwords are being checked";
+        let text = "too many concurrent login attempts";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again"));
     };
     let who = throttle::Who::new(address, &login.user);
     if let Err(wait) = access.throttle().attempt(&who, Instant::now()) {
         let seconds = wait.as_secs() + 1;
-        let text = "there were too many wrong passwords for this user from this address";
+        let text = "too many failed logins for this user from this address";
         let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, text);
         return Err(problem.remedy(format!("try again in {seconds} s")));
     }
@@ -100,7 +100,7 @@ pub(crate) async fn log_in(
     }
     let name = checked?;
     let secret = access.sessions().begin(&name, Instant::now()).map_err(|_| {
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the system has no random numbers")
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the system random number generator is unavailable")
     })?;
     Ok((User { name }, access.cookie(&secret)))
 }
@@ -111,7 +111,7 @@ async fn check(daemon: &Daemon, from: IpAddr, login: Login) -> Result<String, Pr
     let checked = daemon.run_as_itself(move |cluster| {
         match cluster.ask(Request::CheckLogin { login, from })? {
             Response::User(name) => Ok(name),
-            _ => bail!("an unexpected answer"),
+            _ => bail!("unexpected response from the daemon"),
         }
     });
     checked.await.map_err(|problem| match problem.code() {
@@ -151,7 +151,7 @@ where
         if let Some(token) = bearer(&parts.headers) {
             let name = access.tokens.user(token).ok_or_else(|| {
                 let text =
-                    "the API token is not valid here: it is wrong, was revoked or has expired";
+                    "the API token is not valid on this node: it is incorrect, revoked or expired";
                 let problem = Problem::new(StatusCode::UNAUTHORIZED, text);
                 problem.remedy("create one on this node with 'systole web token create'")
             })?;
@@ -160,7 +160,7 @@ where
         let user = cookie(&parts.headers)
             .and_then(|secret| access.sessions().user(secret, Instant::now()));
         let Some(name) = user else {
-            let text = "nobody is logged in, or the session has ended";
+            let text = "not logged in, or the session has expired";
             let problem = Problem::new(StatusCode::UNAUTHORIZED, text);
             return Err(problem.remedy("log in (POST /api/v1/session), or send an API token"));
         };
@@ -180,9 +180,8 @@ pub(crate) fn refuse_forged(method: &Method, headers: &HeaderMap) -> Result<(), 
 }
 
 fn forged() -> Problem {
-    let text = "this request may have been sent by another site, as it does not say that it comes from \
-                this one";
-    let remedy = "programs use an API token, or send a header 'Origin' with this server's address";
+    let text = "possible cross-site request: its origin could not be verified";
+    let remedy = "use an API token, or send an 'Origin' header with this server's address";
     Problem::new(StatusCode::FORBIDDEN, text).remedy(remedy)
 }
 

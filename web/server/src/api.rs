@@ -96,8 +96,8 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
 #[openapi(
     info(
         title = "Systole",
-        description = "Shows and changes a high-availability cluster. Requests act for the user who has \
-                       logged in, to whom the access rules of the cluster apply.",
+        description = "Shows and changes a high-availability cluster. Requests run as the authenticated \
+            user and are subject to the cluster's ACLs.",
     ),
     components(schemas(change::Changed)),
     paths(
@@ -168,7 +168,7 @@ async fn ensure_sees_all(app: &App, user: &User) -> Result<(), Problem> {
         return Ok(());
     }
     let text = format!(
-        "user {} may see only a part of the configuration, and this needs all of it",
+        "user {} can read only part of the configuration, but this request requires all of it",
         user.name
     );
     Err(Problem::new(StatusCode::FORBIDDEN, text))

@@ -73,7 +73,7 @@ impl Clusters {
                 }
             };
             let thread = thread::Builder::new().name(format!("cluster-{at}"));
-            thread.spawn(follow).context("cannot start a thread that asks another cluster")?;
+            thread.spawn(follow).context("cannot start the thread that polls another cluster")?;
         }
         Ok(())
     }
@@ -114,8 +114,8 @@ impl Other {
         let was_silent = known.silent.is_some();
         known.take(Date::now().epoch(), answer);
         match &known.silent {
-            Some((_, reason)) if !was_silent => warn!("no answer from cluster {name}: {reason}"),
-            None if was_silent => info!("cluster {name} answers again"),
+            Some((_, reason)) if !was_silent => warn!("no response from cluster {name}: {reason}"),
+            None if was_silent => info!("cluster {name} is responding again"),
             _ => {}
         }
     }

@@ -65,7 +65,7 @@ pub(crate) async fn listen(settings: &Settings) -> anyhow::Result<TcpListener> {
         }
         result => result,
     }
-    .with_context(|| format!("cannot listen at {at}; see --listen"))
+    .with_context(|| format!("cannot listen on {at}; see --listen"))
 }
 
 /// Serves until the process is asked to exit.
@@ -74,8 +74,8 @@ pub(crate) async fn serve(
     tls: Option<Arc<Files>>,
     router: Router,
 ) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("cannot catch signals")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot catch signals")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     let mut connections = JoinSet::new();
     let mut open: HashMap<Id, IpAddr> = HashMap::new();
     loop {
@@ -89,14 +89,14 @@ pub(crate) async fn serve(
                 let host = place(from);
                 let of_host = open.values().filter(|other| **other == host).count();
                 if open.len() >= CONNECTIONS_MAX || of_host >= FROM_ONE_MAX {
-                    debug!("no room for another connection from {from}");
+                    debug!("rejected a connection from {from}: too many connections");
                     continue;
                 }
                 let (tls, router) = (tls.clone(), router.clone());
                 let connection = connections.spawn(async move {
                     // A disconnect or malformed input affects only that client.
                     if let Err(reason) = converse(stream, from, tls, router).await {
-                        debug!("a connection from {from} has ended: {reason}");
+                        debug!("connection from {from} closed: {reason}");
                     }
                 });
                 open.insert(connection.id(), host);

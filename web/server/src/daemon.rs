@@ -81,14 +81,14 @@ impl Daemon {
         work: impl FnOnce(&mut Cluster) -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
         let answer = self.carry_out(Box::new(move |cluster| Ok(Box::new(work(cluster)?)))).await?;
-        Ok(*answer.downcast::<T>().expect("it is what `work` has returned"))
+        Ok(*answer.downcast::<T>().expect("the value has the type that `work` returned"))
     }
 
     /// Non-generic, so that it is compiled only once.
     async fn carry_out(&self, work: Work) -> Result<Box<dyn Any + Send>, Problem> {
         let turn = tokio::time::timeout(TURN_TIME, Arc::clone(&self.turns).acquire_owned()).await;
         let Ok(Ok(turn)) = turn else {
-            let text = format!("{AT_ONCE_MAX} requests wait for the cluster daemon already");
+            let text = format!("{AT_ONCE_MAX} requests are already waiting for the cluster daemon");
             return Err(
                 Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
             );
@@ -102,9 +102,9 @@ impl Daemon {
         match done.await {
             Ok(result) => Ok(result?),
             Err(error) => {
-                tracing::error!("a request has failed: {error}");
+                tracing::error!("request failed: {error}");
                 let text =
-                    "this request has uncovered a mistake in the server, which its log describes";
+                    "internal server error; see the server log for details";
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
             }
         }

@@ -53,8 +53,8 @@ impl Drills {
             "failed".clone_into(&mut progress.state);
             let node = &progress.node;
             let text = format!(
-                "systole-web has broken off the drill because of a defect, which its log describes. {node} \
-                 may still be in standby: 'systole node unstandby {node}'"
+                "systole-web aborted the drill because of an internal error; see its log for details. \
+                 {node} may still be in standby: run 'systole node unstandby {node}'"
             );
             progress.steps.push(text);
         }
@@ -79,12 +79,12 @@ impl Drills {
     ) -> Result<(), Problem> {
         let mut latest = self.latest();
         if let Some(other) = latest.as_ref().filter(|other| !other.thread.is_finished()) {
-            let text = format!("a drill of {} is under way", other.progress.node);
+            let text = format!("a drill of {} is in progress", other.progress.node);
             let problem = Problem::new(StatusCode::CONFLICT, text);
-            return Err(problem.remedy("wait until it has ended (GET /api/v1/fencing/drills)"));
+            return Err(problem.remedy("wait for it to finish (GET /api/v1/fencing/drills)"));
         }
         let thread = Builder::new().name("drill".to_owned()).spawn(work).map_err(|error| {
-            let text = format!("the drill cannot be started: {error}");
+            let text = format!("cannot start the drill: {error}");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
         })?;
         let (node, user, state) = (node.to_owned(), user.to_owned(), "running".to_owned());
@@ -98,7 +98,7 @@ impl Drills {
             Ok(Passed { fenced, back }) => {
                 let (fenced, back) = (fenced.as_secs_f64(), back.as_secs_f64());
                 let text =
-                    format!("{node} was fenced after {fenced:.1} s and was back {back:.1} s later");
+                    format!("{node} was fenced after {fenced:.1} s and rejoined {back:.1} s later");
                 self.tell("passed", &text);
             }
             Err(error) => self.tell("failed", &format!("{error:#}")),

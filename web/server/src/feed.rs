@@ -295,19 +295,19 @@ impl Feeds {
         let mut feeds = self.lock();
         let full = |text: String| {
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, text);
-            Err(problem.remedy("close some of them, or try again later"))
+            Err(problem.remedy("close some event streams, or try again later"))
         };
         if !feeds.contains_key(user) {
             if feeds.len() >= USERS_MAX {
-                return full(format!("{USERS_MAX} users watch events already"));
+                return full(format!("{USERS_MAX} users are already subscribed to events"));
             }
             feeds.insert(user.to_owned(), Feed::new());
             tokio::spawn(self.clone().follow(user.to_owned()));
         }
-        let Some(feed) = feeds.get_mut(user) else { return full("it has ended".to_owned()) };
+        let Some(feed) = feeds.get_mut(user) else { return full("the event feed was closed".to_owned()) };
         feed.streams.retain(|sink| !sink.sender.is_closed());
         if feed.streams.len() >= OF_USER_MAX {
-            return full(format!("user {user} has {OF_USER_MAX} event streams already"));
+            return full(format!("user {user} already has {OF_USER_MAX} event streams"));
         }
         Ok(feed.stream(last))
     }
@@ -368,7 +368,7 @@ impl Feeds {
             };
             tokio::select! {
                 event = events.recv() => {
-                    let Some(event) = event else { bail!("the connection to the daemon has ended") };
+                    let Some(event) = event else { bail!("the connection to the daemon was closed") };
                     if let EventKind::CibChanged(changes) = &event.kind {
                         look.get_or_insert_with(|| tokio::time::Instant::now() + SETTLE);
                         elements.extend(changes.iter().flat_map(configured));
@@ -424,7 +424,7 @@ pub(crate) async fn connect(
     let mut stream = UnixStream::connect(crm_ipc::socket_path()).await?;
     for request in act.into_iter().chain([Request::Subscribe]) {
         stream.write_all(&crm_ipc::encode(&request)?).await?;
-        ensure!(receive(&mut stream).await? == Response::Done, "an unexpected answer");
+        ensure!(receive(&mut stream).await? == Response::Done, "unexpected response from the daemon");
     }
     let (sender, events) = mpsc::channel(WAITING_MAX);
     let mut reader = JoinSet::new();
@@ -440,7 +440,7 @@ pub(crate) async fn connect(
 
 async fn receive(stream: &mut UnixStream) -> anyhow::Result<Response> {
     let length = stream.read_u32_le().await? as usize;
-    ensure!(length <= EVENT_BYTES, "an event of {length} bytes");
+    ensure!(length <= EVENT_BYTES, "event is too large: {length} bytes");
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await?;
     match crm_ipc::decode(&body)? {

@@ -84,8 +84,9 @@ fn status(good: bool) -> StatusCode {
 
 /// Whether this node is a working member of a cluster with quorum.
 #[utoipa::path(get, path = "/health", operation_id = "health", tag = "health", responses(
-    (status = 200, description = "It is", body = Health),
-    (status = 503, description = "It is not, or its daemon does not answer", body = Health),
+    (status = 200, description = "The node is a working member with quorum", body = Health),
+    (status = 503, description = "The node is not a working member with quorum, or its daemon is not \
+        responding", body = Health),
 ))]
 pub(crate) async fn health(
     State(look): State<Look>,
@@ -116,9 +117,9 @@ pub(crate) struct Part {
 
 /// Whether to route writes to this node: the resource is promoted here, or is active here and not promotable.
 #[utoipa::path(get, path = "/primary", operation_id = "primary", tag = "health", params(Which), responses(
-    (status = 200, description = "They do", body = Part),
-    (status = 404, description = "There is no such resource", body = Problem),
-    (status = 503, description = "They do not", body = Part),
+    (status = 200, description = "Writes should be routed to this node", body = Part),
+    (status = 404, description = "The resource does not exist", body = Problem),
+    (status = 503, description = "Writes should not be routed to this node", body = Part),
 ))]
 pub(crate) async fn primary(
     State(look): State<Look>,
@@ -130,9 +131,9 @@ pub(crate) async fn primary(
 /// Whether to route read-only clients to this node: the resource is promotable and active here, but not
 /// promoted.
 #[utoipa::path(get, path = "/replica", operation_id = "replica", tag = "health", params(Which), responses(
-    (status = 200, description = "They do", body = Part),
-    (status = 404, description = "There is no such resource", body = Problem),
-    (status = 503, description = "They do not", body = Part),
+    (status = 200, description = "Read-only clients should be routed to this node", body = Part),
+    (status = 404, description = "The resource does not exist", body = Problem),
+    (status = 503, description = "Read-only clients should not be routed to this node", body = Part),
 ))]
 pub(crate) async fn replica(
     State(look): State<Look>,
@@ -149,7 +150,7 @@ async fn part(
     let seen = look.seen().await?;
     let node = seen.info.name.clone();
     let Some(role) = role_on(&seen.view, &resource, &node) else {
-        let text = format!("there is no resource '{resource}'");
+        let text = format!("resource '{resource}' does not exist");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
     // A partitioned node's state may be stale.

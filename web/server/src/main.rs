@@ -141,7 +141,7 @@ fn serve(settings: settings::Settings) -> anyhow::Result<()> {
         let listener = connections::listen(&settings).await?;
         let at = listener.local_addr()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        info!("listening at {scheme}://{at}");
+        info!("listening on {scheme}://{at}");
         let app = App::new(&settings, clusters);
         app.clusters.follow()?;
         if let Some(collector) = collector {

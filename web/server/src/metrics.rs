@@ -84,16 +84,16 @@ type Text = ([(HeaderName, HeaderValue); 1], String);
 
 /// The metrics of this node and its cluster, in the OpenMetrics format.
 #[utoipa::path(get, path = "/metrics", operation_id = "metrics", tag = "health", responses(
-    (status = 200, description = "The metrics; only `systole_up 0` if there is no cluster",
+    (status = 200, description = "The metrics; only `systole_up 0` if the cluster is unavailable",
      body = String, content_type = "application/openmetrics-text"),
-    (status = 401, description = "A login is needed: see --open-metrics", body = Problem),
+    (status = 401, description = "Authentication is required: see --open-metrics", body = Problem),
 ))]
 pub(crate) async fn metrics(
     Shared(source): Shared<Source>,
     user: Result<User, Problem>,
 ) -> Result<Text, Problem> {
     if !source.open && !source.daemon.sees_all(&user?.name).await? {
-        let text = "access rules apply to this user, and metrics show the whole cluster";
+        let text = "this user is restricted by ACLs, but metrics cover the whole cluster";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
     let read = async {
@@ -125,11 +125,11 @@ struct Collected {
 
 fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
     let Response::Absences(absences) = cluster.ask(Request::Absences)? else {
-        anyhow::bail!("an unexpected answer");
+        anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
     let Response::Fencing(fences) = cluster.ask(Request::FencingHistory)? else {
-        anyhow::bail!("an unexpected answer");
+        anyhow::bail!("unexpected response from the daemon");
     };
     let cib = Arc::new(cluster.cib()?);
     Ok(Collected {
@@ -182,9 +182,9 @@ fn score(score: i32) -> f64 {
 }
 
 fn without_cluster(problem: &Problem) -> Result<String, std::fmt::Error> {
-    tracing::debug!("no metrics of the cluster: {problem}");
+    tracing::debug!("cannot collect cluster metrics: {problem}");
     let (mut registry, mut text) = (Registry::default(), String::new());
-    one(&mut registry, "systole_up", "Whether the cluster daemon on this node answers", 0.0);
+    one(&mut registry, "systole_up", "Whether the cluster daemon on this node is responding", 0.0);
     encode(&mut text, &registry)?;
     Ok(text)
 }
@@ -197,12 +197,12 @@ fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, s
     let view = overview(model, now);
     let mut registry = Registry::default();
     let to = &mut registry;
-    one(to, "systole_up", "Whether the cluster daemon on this node answers", 1.0);
+    one(to, "systole_up", "Whether the cluster daemon on this node is responding", 1.0);
     nodes(to, all, &view);
     resources(to, &view);
     configuration(to, &all.cib);
     one(to, "ha_cluster_pacemaker_stonith_enabled", "Whether fencing is enabled", flag(fencing));
-    let help = "The number of fences that are under way";
+    let help = "The number of fencing operations in progress";
     one(to, "systole_fencing_pending", help, all.fencing as f64);
     let help = "Whether the cluster as a whole is in maintenance";
     one(to, "ha_cluster_pacemaker_maintenance_mode_enabled", help, flag(maintenance));
@@ -254,7 +254,7 @@ fn nodes(to: &mut Registry, all: &Collected, view: &Overview) {
             (labels, 1.0)
         })
     });
-    let help = "Attributes of the nodes, permanent and transient ones; always 1";
+    let help = "Permanent and transient node attributes; always 1";
     many(to, "ha_cluster_pacemaker_node_attributes", help, attributes);
     let of = |name: &str| vec![("node", name.to_owned())];
     let health = view.nodes.iter().map(|node| (of(&node.name), score(node.health)));
@@ -320,11 +320,11 @@ fn resources(to: &mut Registry, view: &Overview) {
         let count = ops.filter(|op| op.status == Some(-1)).count();
         (vec![("node", view.nodes[on.node].name.to_string())], count as f64)
     });
-    let help = "The number of operations that each node has begun and not finished";
+    let help = "The number of pending operations on each node";
     many(to, "systole_operations_pending", help, pending);
     let limits =
         histories().map(|(labels, rsc)| (labels, f64::from(view.resources[rsc.rsc].ban_after)));
-    let help = "The number of failures after which a resource leaves a node";
+    let help = "The number of failures after which a resource is moved off a node";
     many(to, "ha_cluster_pacemaker_migration_threshold", help, limits);
 }
 
@@ -386,9 +386,9 @@ fn resource_states(
 
 fn configuration(to: &mut Registry, cib: &Doc) {
     let Version { epoch, num_updates, .. } = Version::of(cib);
-    let help = "The number of changes of the configuration so far";
+    let help = "The total number of configuration changes";
     one(to, "systole_configuration_epoch", help, epoch as f64);
-    let help = "The number of changes of the status since the last change of the configuration";
+    let help = "The number of status updates since the last configuration change";
     one(to, "systole_status_updates", help, num_updates as f64);
     let written = cib.root().attr("cib-last-written").and_then(seconds_of);
     let help = "When the configuration was last changed, in seconds since the epoch";

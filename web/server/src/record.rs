@@ -47,12 +47,12 @@ pub(crate) fn logs(
     to_ms: u64,
 ) -> anyhow::Result<Vec<NodeLog>> {
     let answer = cluster.ask(Request::Log { from_ms, to_ms })?;
-    let Response::Log(logs) = answer else { anyhow::bail!("an unexpected answer") };
+    let Response::Log(logs) = answer else { anyhow::bail!("unexpected response from the daemon") };
     Ok(logs)
 }
 
 fn read(answer: &Response) -> anyhow::Result<Vec<Entry>> {
-    let Response::History(lines) = answer else { anyhow::bail!("an unexpected answer") };
+    let Response::History(lines) = answer else { anyhow::bail!("unexpected response from the daemon") };
     Ok(lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 

@@ -66,15 +66,15 @@ pub(crate) fn reason(error: &Error, trust: &str) -> String {
     match (tls, error) {
         (Some(TlsError::InvalidCertificate(why)), _) => {
             format!(
-                "its certificate is not trusted ({why}): add it, or that of its issuer, to the file that \
-                 {trust} names"
+                "the server's certificate is not trusted ({why}): add it or its issuer's certificate to \
+                 the file specified by {trust}"
             )
         }
-        (_, Error::Timeout(_)) => "it does not answer in time".to_owned(),
-        (_, Error::HostNotFound) => "its name is not known".to_owned(),
-        (_, Error::ConnectionFailed) => "it accepts no connection".to_owned(),
+        (_, Error::Timeout(_)) => "the request timed out".to_owned(),
+        (_, Error::HostNotFound) => "cannot resolve the host name".to_owned(),
+        (_, Error::ConnectionFailed) => "cannot connect to the server".to_owned(),
         (_, Error::BodyExceedsLimit(limit)) => {
-            format!("its answer has more than {} KiB", limit >> 10)
+            format!("the response is larger than {} KiB", limit >> 10)
         }
         (_, Error::Io(error)) => error.to_string(),
         (_, error) => error.to_string(),

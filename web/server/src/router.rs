@@ -45,7 +45,7 @@ pub(crate) fn of(app: App, open_metrics: bool) -> Router {
 }
 
 async fn nothing(request: Request) -> Problem {
-    let text = format!("there is nothing at {}", request.uri().path());
+    let text = format!("path not found: {}", request.uri().path());
     Problem::new(StatusCode::NOT_FOUND, text).remedy("see /api/v1/openapi.json")
 }
 
@@ -53,9 +53,9 @@ async fn nothing(request: Request) -> Problem {
 async fn guard(request: Request, next: Next) -> Response {
     let response = tokio::time::timeout(REQUEST_TIME, next.run(request)).await;
     let mut response = response.unwrap_or_else(|_| {
-        let text = format!("there was no answer within {} s", REQUEST_TIME.as_secs());
+        let text = format!("the request timed out after {} s", REQUEST_TIME.as_secs());
         let problem = Problem::new(StatusCode::GATEWAY_TIMEOUT, text);
-        problem.remedy("what was asked for may still be done; look at the status").into_response()
+        problem.remedy("the request may still complete; check the status").into_response()
     });
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));

@@ -116,8 +116,8 @@ impl Settings {
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         ensure!(
             self.tls == Tls::On || self.plain_text || self.listen.ip().is_loopback(),
-            "--tls off would send passwords in plain text over the network: listen at 127.0.0.1, or add \
-             --plain-text if something in front of this server encrypts"
+            "--tls off would send passwords in plain text over the network: listen on 127.0.0.1, or add \
+             --plain-text if a proxy in front of this server terminates TLS"
         );
         Ok(())
     }

@@ -46,7 +46,8 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
         return Ok(files);
     }
     let made = crm_certificate::make(&names(), Date::now().epoch())
-        .map_err(|_| anyhow!("cannot make a certificate: the system has no random numbers"))?;
+        .map_err(|_| anyhow!("cannot generate a certificate: the system random number generator is \
+            unavailable"))?;
     let write = || {
         // Write the certificate last, so that its presence implies the key's.
         files::write(&files.key, 0o600, &crm_certificate::pem("PRIVATE KEY", &made.key))?;
@@ -57,9 +58,9 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
         )
     };
     write().with_context(|| {
-        format!("cannot keep the server's certificate in {}; see --state-dir", folder.display())
+        format!("cannot store the server's certificate in {}; see --state-dir", folder.display())
     })?;
-    info!("made a certificate for this host: {}", files.certificate.display());
+    info!("generated a certificate for this host: {}", files.certificate.display());
     Ok(files)
 }
 

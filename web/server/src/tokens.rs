@@ -53,7 +53,7 @@ fn hex(bytes: &[u8]) -> String {
 fn random(length: usize) -> anyhow::Result<String> {
     let mut bytes = vec![0; length];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| anyhow!("the system has no random numbers"))?;
+    filled.map_err(|_| anyhow!("the system random number generator is unavailable"))?;
     Ok(hex(&bytes))
 }
 
@@ -78,7 +78,7 @@ impl Tokens {
             text => text.with_context(|| format!("cannot read {}", self.path.display()))?,
         };
         let all = serde_json::from_slice(&text);
-        all.with_context(|| format!("{} is damaged", self.path.display()))
+        all.with_context(|| format!("{} is corrupt", self.path.display()))
     }
 
     /// Modifies the file under an exclusive lock.
@@ -108,7 +108,8 @@ impl Tokens {
         let (user, note, hash) = (user.to_owned(), note.to_owned(), hash(&secret));
         self.change(|all| {
             all.retain(|token| token.expires_s > now);
-            ensure!(all.len() < TOKENS_MAX, "there are {TOKENS_MAX} tokens: revoke some of them");
+            ensure!(all.len() < TOKENS_MAX, "the limit of {TOKENS_MAX} tokens has been reached: revoke \
+                some of them");
             all.push(Token { id, user, note, expires_s, hash });
             Ok(text)
         })
@@ -121,7 +122,7 @@ impl Tokens {
                 all.remove(at);
                 Ok(())
             }
-            None => bail!("there is no token '{id}'; see 'systole web token list'"),
+            None => bail!("token '{id}' does not exist; see 'systole web token list'"),
         })
     }
 
@@ -133,7 +134,7 @@ impl Tokens {
         let version = version.map(|file| (file.ino(), file.mtime(), file.mtime_nsec()));
         if read.0 != version {
             let all = self.all().unwrap_or_else(|error| {
-                tracing::error!("no token is accepted: {error:#}");
+                tracing::error!("rejecting all API tokens: {error:#}");
                 Vec::new()
             });
             *read = (version, all);

@@ -51,7 +51,7 @@ pub(crate) struct Traces {
 impl Traces {
     /// Adds the exporter's metrics.
     pub(crate) fn register(&self, to: &mut Registry) {
-        let help = "Traces that the collector has refused, or not taken before there were too many";
+        let help = "Traces dropped because the collector rejected them or the queue overflowed";
         to.register("systole_traces_dropped", help, self.dropped.clone());
     }
 
@@ -130,7 +130,7 @@ impl Sender {
             if ended != looked {
                 match self.look() {
                     Ok(()) => looked = ended,
-                    Err(error) => debug!("cannot read the record of transitions: {error:#}"),
+                    Err(error) => debug!("cannot read the transition history: {error:#}"),
                 }
             }
         }
@@ -153,8 +153,8 @@ impl Sender {
         if known == 0 && more && !own.is_empty() {
             self.dropped.inc();
             warn!(
-                "traces may be missing: more than {ENTRIES} changes and transitions were recorded \
-                 since the last look"
+                "traces may be missing: more than {ENTRIES} changes and transitions were recorded since \
+                 the last poll"
             );
         }
         for at in own.into_iter().filter(|at| otlp::is_told(&all[*at])) {
@@ -203,14 +203,14 @@ impl Sender {
                     self.dropped.inc();
                     if self.fate != Fate::Refused {
                         warn!(
-                            "{address} refuses a trace, which is dropped: {reason}; others are \
+                            "{address} rejected a trace, which was dropped: {reason}; further drops are \
                              counted in the metric systole_traces_dropped_total"
                         );
                     }
                     self.fate = Fate::Refused;
                 }
                 Ok(()) if self.fate != Fate::Taken => {
-                    info!("traces are sent to {address} again");
+                    info!("resumed sending traces to {address}");
                     self.fate = Fate::Taken;
                 }
                 Ok(()) => {}
@@ -223,8 +223,8 @@ impl Sender {
     fn postpone(&mut self, reason: &str) {
         if self.fate != Fate::Waiting {
             warn!(
-                "traces cannot be sent to {}: {reason}; they are kept until that works, up to {} MiB: \
-                 then the oldest are dropped, and counted in the metric systole_traces_dropped_total",
+                "cannot send traces to {}: {reason}; up to {} MiB are queued for retry, after which the \
+                 oldest are dropped and counted in the metric systole_traces_dropped_total",
                 self.collector.address(),
                 WAITING_MAX >> 20
             );

@@ -1,9 +1,9 @@
-// Keeps a page up to date while somebody looks at it, and closes its menu. Without this script, that is
-// done by hand.
+// Keeps a page up to date while it is visible, and closes its menu. Without this script, the user does
+// both manually.
 "use strict";
 
 (() => {
-  // An open menu would cover what the focus moves on to.
+  // An open menu would cover the next focused element.
   const menu = document.querySelector(".menu");
   menu?.addEventListener("focusout", ({ relatedTarget: next }) => {
     if (next && !menu.contains(next)) menu.open = false;
@@ -17,7 +17,7 @@
   const main = document.querySelector("main[data-live]");
   if (!main) return;
   const offline = document.getElementById("offline");
-  // Pauses between two looks in ms: while the server announces events, and if it does not.
+  // Polling intervals in ms, with and without an open event stream.
   const WITH_EVENTS = 15000;
   const WITHOUT = 3000;
   let events = null;
@@ -26,13 +26,13 @@
   let again = false;
   let soon = false;
 
-  // What tells apart the things that can have the focus. Several rows may link to the same page.
+  // Identifies a focusable element across refreshes. Several rows may link to the same page.
   const name = (part) => [
     part.getAttribute("href") ?? part.getAttribute("aria-label") ?? part.textContent,
     part.closest("tr")?.cells[0].textContent,
   ].join();
 
-  // Changes only the sections that differ, so that the reader keeps place and open details.
+  // Changes only the sections that differ, to preserve the scroll position and open details.
   const replace = (fresh) => {
     const old = [...main.children];
     const next = [...fresh.children];
@@ -44,7 +44,7 @@
       const here = old[at];
       const open = [...here.querySelectorAll("details")].map((details) => details.open);
       part.querySelectorAll("details").forEach((details, n) => { details.open = open[n] === true; });
-      // What has been chosen in a form must not change before it is sent.
+      // Preserve form input that has not been submitted yet.
       if (here.outerHTML === part.outerHTML || here.querySelector("form:focus-within")) return;
       here.className = part.className;
       here.hidden = part.hidden;
@@ -88,7 +88,7 @@
 
   const start = () => {
     events = new EventSource("/api/v1/events");
-    // Events come in bursts, which must not put the look off for ever.
+    // Events come in bursts, which must not postpone the refresh indefinitely.
     events.onmessage = () => {
       if (soon) return;
       soon = true;
@@ -98,7 +98,7 @@
     timer = setTimeout(look, WITHOUT);
   };
 
-  // A page that nobody sees asks for nothing.
+  // A hidden page sends no requests.
   document.addEventListener("visibilitychange", () => {
     clearTimeout(timer);
     events?.close();

@@ -128,7 +128,7 @@ fn marking(before: &Doc, op: &Operation, resource: &str) -> Result<Option<Operat
     let (kept, stale): (Vec<_>, Vec<_>) =
         all(before).partition(|mark| mark.attr("value").is_some_and(exists));
     if kept.len() + new.len() > MARKS_MAX {
-        return Err(format!("agents have written more than {MARKS_MAX} different names"));
+        return Err(format!("agents wrote more than {MARKS_MAX} distinct names"));
     }
     let mut marks = Doc::new("cluster_property_set");
     let root = marks.root_id();

@@ -123,7 +123,7 @@ fn sentence<'a>(steps: impl Iterator<Item = Step<'a>>) -> String {
     });
     let mut words: Vec<String> = words.collect();
     words.extend(words.first().cloned());
-    format!("the orders form a loop, so none of these can ever start: {}", words.join(", then "))
+    format!("the order constraints form a loop, so none of these actions can run: {}", words.join(", then "))
 }
 
 #[cfg(test)]

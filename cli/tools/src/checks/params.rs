@@ -81,7 +81,7 @@ type Parameters = Vec<(String, String)>;
 fn describe(agent: &Agent, agents: &dyn Agents) -> Result<Option<Doc>, String> {
     let text = agents.metadata(agent).ok_or_else(|| match agents.similar(agent) {
         Some(other) => format!("did you mean {other}?"),
-        None => "install it, or see 'crm_resource --list-agents CLASS' for the installed ones"
+        None => "install it, or list the installed agents with 'crm_resource --list-agents CLASS'"
             .to_owned(),
     })?;
     Ok(Doc::parse(&text[text.find("<resource-agent").unwrap_or(0)..]).ok())
@@ -152,7 +152,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
         let renamed = known.iter().any(|p| p.obsoletes == Some(name));
         let supplied = is_fencing && GIVEN.contains(&name);
         if !(given || renamed || supplied) {
-            found.push(format!("the parameter '{name}' is required by {agent} and not given"));
+            found.push(format!("the parameter '{name}' is required by {agent} but is not set"));
         }
     }
     found
@@ -166,12 +166,12 @@ fn wrong_value(parameter: &Parameter<'_>, value: &str) -> Option<String> {
     }
     let truth = ["true", "false", "yes", "no", "y", "n", "on", "off", "1", "0"];
     match parameter.kind {
-        "integer" if !is_number(text) => Some(format!("{name}={value} is not a whole number")),
+        "integer" if !is_number(text) => Some(format!("{name}={value} is not an integer")),
         "boolean" if !truth.contains(&text.to_ascii_lowercase().as_str()) => {
-            Some(format!("{name}={value} is neither true nor false"))
+            Some(format!("{name}={value} is not a boolean (true or false)"))
         }
         "select" if !parameter.choices.is_empty() && !parameter.choices.contains(&text) => {
-            Some(format!("{name}={value} is none of {}", parameter.choices.join(", ")))
+            Some(format!("{name}={value} is not one of {}", parameter.choices.join(", ")))
         }
         _ => None,
     }

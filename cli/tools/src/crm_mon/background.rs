@@ -20,7 +20,7 @@ const FILES: [&str; 5] = ["output-to", "as-html", "pid-file", "external-agent", 
 /// If it is already running or cannot be started, or the pid file cannot be written.
 pub(super) fn start(given: &Given) -> Result<(), ToolError> {
     if !["output-to", "as-html", "external-agent"].iter().any(|option| given.has(option)) {
-        let text = "--daemonize needs --output-to or --external-agent";
+        let text = "--daemonize requires --output-to or --external-agent";
         return Err(ToolError::new(exit::USAGE, text));
     }
     let pid_file = absolute(given.get("pid-file").unwrap_or(PID_FILE));
@@ -42,7 +42,7 @@ pub(super) fn start(given: &Given) -> Result<(), ToolError> {
     command.env(super::BACKGROUND, "1").current_dir("/").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let failed = |e: std::io::Error| {
-        ToolError::new(exit::ERROR, format!("cannot continue in the background: {e}"))
+        ToolError::new(exit::ERROR, format!("cannot daemonize: {e}"))
     };
     let mut child = command.spawn().map_err(failed)?;
     // Write the pid file only once the process is running.

@@ -146,7 +146,7 @@ fn timeout(text: Option<&str>) -> Duration {
 fn check_level(command: &str, given: &Given) -> Result<Option<u32>, ToolError> {
     let Some(text) = given.get(command).filter(|text| !text.contains('=')) else { return Ok(None) };
     let level = text.parse().map(Some);
-    level.or_else(|_| usage(&format!("Invalid check level '{text}': give a number such as 10")))
+    level.or_else(|_| usage(&format!("Invalid check level '{text}': specify a number such as 10")))
 }
 
 fn overrides(command: &str, given: &Given) -> Result<Vec<(String, String)>, ToolError> {
@@ -192,10 +192,10 @@ pub(super) fn configured(command: &str, work: &Work<'_>, out: &mut Out) -> Resul
 /// Runs an agent that the command line describes.
 pub(super) fn given(command: &str, given: &Given, out: &mut Out) -> Result<(), ToolError> {
     let class = given.get("class").unwrap_or("ocf").to_string();
-    let Some(kind) = given.get("agent") else { return usage("--agent is needed with --class") };
+    let Some(kind) = given.get("agent") else { return usage("--agent is required with --class") };
     let provider = given.get("provider").map(str::to_string);
     if class == "ocf" && provider.is_none() {
-        return usage("--provider is needed with class ocf");
+        return usage("--provider is required with class ocf");
     }
     let call = Call {
         resource: None,

@@ -109,7 +109,7 @@ fn fail(work: &Work<'_>) -> Result<(), ToolError> {
         return Err(ToolError::new(exit::USAGE, "Must supply a node name with -N/--node"));
     };
     if !work.cib.is_live() {
-        return Err(ToolError::new(exit::ERROR, "--fail needs a running cluster"));
+        return Err(ToolError::new(exit::ERROR, "--fail requires a running cluster"));
     }
     let mut list = Vec::new();
     work.instances().into_iter().for_each(|ix| primitives(work, ix, &mut list));
@@ -121,7 +121,7 @@ fn fail(work: &Work<'_>) -> Result<(), ToolError> {
             live::ask(&Request::FailResource { node: name, resource }).map(drop)
         }
         [] => wrong(format!("{} is not active on {name}", work.name)),
-        _ => wrong(format!("{} has several active members on {name}: name one", work.name)),
+        _ => wrong(format!("{} has several active members on {name}: specify one", work.name)),
     }
 }
 

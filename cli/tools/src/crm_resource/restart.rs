@@ -46,7 +46,7 @@ pub(super) fn run(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     waited?;
     let own = active(&work.cluster, target.node.as_deref());
     if let Some(name) = target.running.iter().find(|name| own.contains_key(*name)) {
-        let text = format!("{name} has not stopped; see 'systole explain {name}'");
+        let text = format!("{name} did not stop; see 'systole explain {name}'");
         return Err(ToolError::new(exit::TIMEOUT, text));
     }
     let stopped = missing(&before, &active(&work.cluster, None));
@@ -55,7 +55,7 @@ pub(super) fn run(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     wait(work, &|_| true)?;
     let now = active(&work.cluster, None);
     if let Some(name) = missing(&stopped, &now).keys().find(|name| target.running.contains(name)) {
-        let text = format!("{name} has not started again; see 'systole explain {name}'");
+        let text = format!("{name} did not start again; see 'systole explain {name}'");
         return Err(ToolError::new(exit::TIMEOUT, text));
     }
     // Dependent resources may still be waiting for a node attribute, even though the DC is idle.
@@ -164,7 +164,7 @@ fn by_target_role(resource: Node<'_>) -> (Vec<Operation>, Vec<Operation>) {
 /// Lets the resource start again if this process is interrupted or terminated.
 fn release_on_signal(release: Release) -> Result<(), ToolError> {
     let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]);
-    let failed = |e| ToolError::new(exit::ERROR, format!("Cannot catch signals: {e}"));
+    let failed = |e| ToolError::new(exit::ERROR, format!("Cannot install signal handlers: {e}"));
     signals.thread_block().map_err(failed)?;
     std::thread::spawn(move || {
         let Ok(signal) = signals.wait() else { return };

@@ -64,8 +64,8 @@ impl<'a> Spec<'a> {
             let rc = rc.trim().parse().ok()?;
             Some(Spec { resource, operation, interval_ms, node, rc })
         };
-        let form = "it has to be RESOURCE_OPERATION_INTERVAL@NODE=CODE, as in \
-                    web_monitor_10000@node1=7, with the interval in milliseconds";
+        let form = "expected RESOURCE_OPERATION_INTERVAL@NODE=CODE with the interval in milliseconds, as \
+            in web_monitor_10000@node1=7";
         parts().ok_or_else(|| refused(format!("Invalid operation spec '{text}': {form}")))
     }
 
@@ -74,12 +74,12 @@ impl<'a> Spec<'a> {
         let Spec { resource, operation, interval_ms, node, .. } = *self;
         check_node(given, cluster, node)?;
         let Some(found) = cluster.find(resource) else {
-            return Err(refused(format!("there is no resource '{resource}'")));
+            return Err(refused(format!("resource '{resource}' does not exist")));
         };
         if !OPERATIONS.contains(&operation) {
             let known = OPERATIONS.join(", ");
             return Err(refused(format!(
-                "there is no operation '{operation}'; use one of {known}"
+                "unknown operation '{operation}'; use one of {known}"
             )));
         }
         let ops = &cluster.rsc(found).def.ops;
@@ -89,7 +89,8 @@ impl<'a> Spec<'a> {
             let known = recurring.iter().map(|(name, ms)| format!("{name}_{ms}"));
             let known = known.collect::<Vec<_>>().join(", ");
             return Err(refused(format!(
-                "{resource} has no {operation} every {interval_ms} ms; what it repeats: {known}"
+                "{resource} has no {operation} with an interval of {interval_ms} ms; its recurring \
+                 operations are: {known}"
             )));
         }
         Ok(())
@@ -107,7 +108,7 @@ fn check_node(given: &Given, cluster: &Cluster, name: &str) -> Result<(), ToolEr
         return Ok(());
     }
     let known = nodes().collect::<Vec<_>>().join(", ");
-    Err(refused(format!("there is no node '{name}'; the nodes are {known}")))
+    Err(refused(format!("node '{name}' does not exist; the nodes are {known}")))
 }
 
 impl Session<'_> {

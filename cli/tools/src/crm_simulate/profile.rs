@@ -19,7 +19,7 @@ impl Session<'_> {
         let times = match self.given.get("repeat").map(str::parse::<u32>) {
             None => 1,
             Some(Ok(times)) => times,
-            Some(Err(_)) => return Err(ToolError::new(exit::USAGE, "--repeat needs a number")),
+            Some(Err(_)) => return Err(ToolError::new(exit::USAGE, "--repeat requires a number")),
         };
         let unreadable = |e| ToolError::new(exit::NOINPUT, format!("Couldn't read {folder}: {e}"));
         let mut files = Vec::new();

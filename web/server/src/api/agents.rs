@@ -77,8 +77,8 @@ pub(crate) struct Kind {
 
 /// The names of the agents that are installed on this node.
 #[utoipa::path(get, path = "/api/v1/agents", operation_id = "list_agents", tag = "agents", params(Kind), responses(
-    (status = 200, description = "Their full names", body = Vec<String>),
-    (status = 422, description = "There is no such class, or no agent of it", body = Problem),
+    (status = 200, description = "The full agent names", body = Vec<String>),
+    (status = 422, description = "The class does not exist or has no agents", body = Problem),
 ))]
 pub(crate) async fn list(
     State(app): State<App>,
@@ -91,10 +91,10 @@ pub(crate) async fn list(
 
 /// An agent of this node, with its parameters.
 #[utoipa::path(get, path = "/api/v1/agents/{name}", operation_id = "show_agent", tag = "agents",
-    params(("name" = String, Path, description = "Its full name, such as `ocf:systole:vip`")),
+    params(("name" = String, Path, description = "The full agent name, such as `ocf:systole:vip`")),
     responses(
-        (status = 200, description = "What it says about itself", body = Described),
-        (status = 404, description = "It is not installed on this node", body = Problem),
+        (status = 200, description = "The agent's metadata", body = Described),
+        (status = 404, description = "The agent is not installed on this node", body = Problem),
     )
 )]
 pub(crate) async fn show(

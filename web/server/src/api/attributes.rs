@@ -16,10 +16,10 @@ use crate::problem::Problem;
 
 /// The transient attributes of a node.
 #[utoipa::path(get, path = "/api/v1/nodes/{name}/transient-attributes", operation_id = "list_transient_attributes", tag = "nodes",
-    params(("name" = String, Path, description = "Its name")),
+    params(("name" = String, Path, description = "The node name")),
     responses(
         (status = 200, description = "Names and values", body = BTreeMap<String, String>),
-        (status = 404, description = "There is no such node", body = Problem),
+        (status = 404, description = "The node does not exist", body = Problem),
     )
 )]
 pub(crate) async fn list(
@@ -38,7 +38,7 @@ pub(crate) async fn list(
 /// of `value++` or `value+=N` increments a number.
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}/transient-attributes", operation_id = "set_transient_attributes", tag = "nodes",
     request_body = BTreeMap<String, Option<String>>,
-    params(("name" = String, Path, description = "Its name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn set(
     State(app): State<App>,
     user: User,

@@ -47,7 +47,7 @@ pub(crate) enum Outcome {
     /// The result of the change or dry run.
     #[response(status = 200)]
     Changed(Changed),
-    /// Nobody is logged in.
+    /// Not logged in.
     #[response(status = 401)]
     Unknown(Problem),
     /// The user lacks permission.
@@ -128,11 +128,11 @@ pub(super) fn check_version(manner: &Manner, cib: &Doc) -> anyhow::Result<()> {
     match &manner.version {
         Some(wanted) if *wanted != present => {
             let text = format!(
-                "the configuration has changed: its version is {present}, and this change was made for \
+                "the configuration has changed: its version is {present}, but this request expected \
                  {wanted}"
             );
             let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text);
-            Err(problem.remedy("read it again, and make the change for the new version").into())
+            Err(problem.remedy("read the configuration again, and retry with the new version").into())
         }
         _ => Ok(()),
     }
@@ -206,7 +206,7 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
                 version: version(if applied { &after } else { &before }),
             });
         }
-        let text = "the status of the cluster changes too quickly to make a change for one version";
+        let text = "the cluster status is changing too quickly to apply a conditional change";
         let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, text);
         Err(problem.remedy("try again later, or without 'If-Match'").into())
     };
@@ -263,7 +263,8 @@ fn predicted(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Previe
 /// validates the whole CIB.
 fn seen(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Preview)> {
     let after = change::after(before, operation).map_err(|error| {
-        let text = format!("this needs more of the configuration than the user may see: {error}");
+        let text = format!("this change requires parts of the configuration that the user cannot read: \
+            {error}");
         Problem::new(StatusCode::FORBIDDEN, text)
     })?;
     let changes = change::differences(before, &after);

@@ -38,7 +38,7 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Prob
 /// preserved unless `reset_agent_state` is set.
 #[utoipa::path(put, path = "/api/v1/configuration", operation_id = "replace_configuration", tag = "configuration",
     request_body(content = String, content_type = "application/xml",
-                 description = "A CIB, or its element `configuration`"),
+                 description = "A CIB, or its `configuration` element"),
     params(RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
     State(app): State<App>,
@@ -90,7 +90,7 @@ pub(crate) async fn set_properties(
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = PastChange)]
 pub(crate) struct Past {
-    /// The version that it led to.
+    /// The resulting configuration version.
     pub(crate) id: String,
     /// The time of the change, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
@@ -146,7 +146,7 @@ pub(crate) fn told(change: Change) -> Past {
 #[utoipa::path(get, path = "/api/v1/configuration/history", operation_id = "list_changes", tag = "configuration", params(Extent),
     responses(
         (status = 200, description = "The changes that this node has recorded", body = Vec<Past>),
-        (status = 403, description = "Access rules apply to the user", body = Problem),
+        (status = 403, description = "The user is restricted by ACLs", body = Problem),
     )
 )]
 pub(crate) async fn history(
@@ -164,7 +164,7 @@ pub(crate) async fn history(
 /// Undo a change while keeping later ones. Resource agent state is preserved unless `reset_agent_state` is
 /// set.
 #[utoipa::path(post, path = "/api/v1/configuration/history/{id}/undo", operation_id = "undo_change", tag = "configuration",
-    params(("id" = String, Path, description = "Its id"), RestoringQuery, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The change id"), RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn take_back(
     State(app): State<App>,
     user: User,

@@ -159,7 +159,7 @@ pub(crate) async fn create(
 
 /// Create or replace the constraint with this id.
 #[utoipa::path(put, path = "/api/v1/constraints/{id}", operation_id = "replace_constraint", tag = "constraints", request_body = New,
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The constraint id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
     State(app): State<App>,
     user: User,
@@ -180,7 +180,7 @@ pub(crate) async fn replace(
 
 /// Delete a constraint.
 #[utoipa::path(delete, path = "/api/v1/constraints/{id}", operation_id = "delete_constraint", tag = "constraints",
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The constraint id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,

@@ -63,7 +63,7 @@ pub(crate) struct Instance {
     timeline: Option<u32>,
     /// WAL not yet flushed, in bytes.
     lag_bytes: Option<u64>,
-    /// Whether it counts for commits.
+    /// Whether the instance's acknowledgements count towards commits.
     synchronous: bool,
     /// Settings that take effect with a restart.
     pending_restart: Vec<String>,
@@ -149,7 +149,7 @@ pub(crate) struct NoParams {}
 
 /// All databases.
 #[utoipa::path(get, path = "/api/v1/databases", operation_id = "list_databases", tag = "databases", responses(
-    (status = 200, description = "Their states", body = Vec<Database>),
+    (status = 200, description = "The state of each database", body = Vec<Database>),
 ))]
 pub(crate) async fn list(
     State(app): State<App>,
@@ -165,9 +165,9 @@ pub(crate) async fn list(
 
 /// One database.
 #[utoipa::path(get, path = "/api/v1/databases/{id}", operation_id = "show_database", tag = "databases",
-    params(("id" = String, Path, description = "Its name")), responses(
-    (status = 200, description = "Its state", body = Database),
-    (status = 404, description = "There is none", body = Problem),
+    params(("id" = String, Path, description = "The database name")), responses(
+    (status = 200, description = "The database state", body = Database),
+    (status = 404, description = "The database does not exist", body = Problem),
 ))]
 pub(crate) async fn show(
     State(app): State<App>,
@@ -184,8 +184,8 @@ pub(crate) async fn show(
 /// Check all nodes, and create a database with its address.
 #[utoipa::path(post, path = "/api/v1/databases", operation_id = "create_database", tag = "databases", request_body = New,
     responses(
-    (status = 200, description = "It is being set up", body = Changed),
-    (status = 409, description = "A node is not ready, or the name is taken; nothing was changed", body = Problem),
+    (status = 200, description = "The database is being set up", body = Changed),
+    (status = 409, description = "A node is not ready, or the name is in use; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn create(
     State(app): State<App>,
@@ -216,10 +216,10 @@ pub(crate) async fn create(
 
 /// Switch over, change settings, rebuild a standby, or force a promotion.
 #[utoipa::path(post, path = "/api/v1/databases/{id}/actions", operation_id = "act_on_database", tag = "databases",
-    request_body = Order, params(("id" = String, Path, description = "Its name")), responses(
-    (status = 200, description = "It is done", body = Changed),
-    (status = 404, description = "There is no such database or instance", body = Problem),
-    (status = 409, description = "It is not safe now; nothing was changed", body = Problem),
+    request_body = Order, params(("id" = String, Path, description = "The database name")), responses(
+    (status = 200, description = "The action completed", body = Changed),
+    (status = 404, description = "The database or instance does not exist", body = Problem),
+    (status = 409, description = "The action is currently unsafe; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn act(
     State(app): State<App>,
@@ -254,9 +254,9 @@ pub(crate) async fn act(
 
 /// Stop a database and remove it from the cluster. Its data is kept.
 #[utoipa::path(delete, path = "/api/v1/databases/{id}", operation_id = "delete_database", tag = "databases",
-    params(("id" = String, Path, description = "Its name")), responses(
-    (status = 200, description = "It is gone", body = Changed),
-    (status = 404, description = "There is none", body = Problem),
+    params(("id" = String, Path, description = "The database name")), responses(
+    (status = 200, description = "The database was deleted", body = Changed),
+    (status = 404, description = "The database does not exist", body = Problem),
 ))]
 pub(crate) async fn delete(
     State(app): State<App>,

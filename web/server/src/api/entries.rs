@@ -18,7 +18,7 @@ use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
-/// A part of the configuration.
+/// A configuration entry.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConfigurationEntry)]
 pub(crate) struct Entry {
@@ -103,7 +103,7 @@ pub(crate) struct Which {
 
 /// The configuration entries.
 #[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(Which), responses(
-    (status = 200, description = "The parts, in the order of `systole config show`", body = Vec<Entry>),
+    (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Entry>),
 ))]
 pub(crate) async fn list(
     State(app): State<App>,
@@ -131,7 +131,8 @@ pub(crate) async fn create(
 
 /// Change a configuration entry.
 #[utoipa::path(patch, path = "/api/v1/entries/{kind}/{id}", operation_id = "update_entry", tag = "configuration", request_body = Update,
-    params(("kind" = String, Path, description = "Its kind"), ("id" = String, Path, description = "Its id"), Manner, IfMatch),
+    params(("kind" = String, Path, description = "The entry kind"), ("id" = String, Path, description = "The \
+        entry id"), Manner, IfMatch),
     responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
@@ -145,7 +146,8 @@ pub(crate) async fn update(
 
 /// Delete a configuration entry and all references to it.
 #[utoipa::path(delete, path = "/api/v1/entries/{kind}/{id}", operation_id = "delete_entry", tag = "configuration",
-    params(("kind" = String, Path, description = "Its kind"), ("id" = String, Path, description = "Its id"), Manner, IfMatch),
+    params(("kind" = String, Path, description = "The entry kind"), ("id" = String, Path, description = "The \
+        entry id"), Manner, IfMatch),
     responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,

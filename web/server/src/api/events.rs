@@ -16,10 +16,10 @@ type Streamed = ([(HeaderName, HeaderValue); 1], axum::body::Body);
 /// `Last-Event-ID`, as browsers do, and receives the events it missed. A user subject to ACLs only receives
 /// configuration changes.
 #[utoipa::path(get, path = "/api/v1/events", operation_id = "watch_events", tag = "status",
-    params(("Last-Event-ID" = Option<String>, Header, description = "Where to continue")),
+    params(("Last-Event-ID" = Option<String>, Header, description = "The id of the event to resume after")),
     responses(
         (status = 200, description = "The events", body = Event, content_type = "text/event-stream"),
-        (status = 429, description = "There are too many streams", body = Problem),
+        (status = 429, description = "Too many open event streams", body = Problem),
     )
 )]
 pub(crate) async fn events(

@@ -35,8 +35,8 @@ pub(crate) struct Finding {
 
 /// Whether every node can be fenced, based on the configuration and the device checks.
 #[utoipa::path(get, path = "/api/v1/fencing/audit", operation_id = "audit_fencing", tag = "fencing", responses(
-    (status = 200, description = "What is wrong, the worst first", body = Vec<Finding>),
-    (status = 403, description = "Access rules apply to the user", body = Problem),
+    (status = 200, description = "The findings, most severe first", body = Vec<Finding>),
+    (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
 pub(crate) async fn audit(
     State(app): State<App>,
@@ -66,7 +66,7 @@ pub(crate) struct Drills {
 pub(crate) struct Last {
     /// The node.
     pub(crate) node: String,
-    /// When it was, in seconds since the epoch.
+    /// The time of the drill, in seconds since the epoch.
     pub(crate) at_s: Option<i64>,
     /// `passed` or `failed`, with details; `null` if there was none.
     pub(crate) result: Option<String>,

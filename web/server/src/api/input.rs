@@ -46,7 +46,7 @@ pub(super) fn refuse_hidden<'a>(
 ) -> anyhow::Result<()> {
     ensure!(
         !options.any(|(name, value)| value == HIDDEN && is_secret_name(name)),
-        "{HIDDEN} stands for a secret that is not shown: leave that option out to keep it"
+        "{HIDDEN} is a placeholder for a hidden secret: omit the option to keep its value"
     );
     Ok(())
 }

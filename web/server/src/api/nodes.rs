@@ -91,7 +91,7 @@ pub(crate) struct Update {
 
 /// Change the permanent attributes of a node.
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}", operation_id = "update_node", tag = "nodes", request_body = Update,
-    params(("name" = String, Path, description = "Its name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
     user: User,
@@ -140,7 +140,7 @@ pub(crate) enum Order {
 
 /// Put a node into standby or maintenance and back, fence it, or confirm that it is down.
 #[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = Order,
-    params(("name" = String, Path, description = "Its name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
@@ -177,7 +177,7 @@ pub(crate) async fn act(
         node::id(cib, &info, &name)?;
         match node::set(cib, &info, &name, attribute, value) {
             Err(_) if attribute == "standby" && value.is_empty() && is_standby(cib, &name) => bail!(
-                "{name} is in standby because of a failure, or until its restart: clear the failures of \
+                "{name} is in standby because of a failure, or until it restarts: clear the failures of \
                  its resources, or run 'crm_standby --node {name} --lifetime reboot --delete'"
             ),
             // Removing an unset attribute is a no-op.
@@ -248,7 +248,7 @@ pub(crate) struct Fence {
     pub(crate) executor: Option<String>,
     /// The requesting client.
     pub(crate) client: String,
-    /// When, in seconds since the epoch.
+    /// The time of the operation, in seconds since the epoch.
     pub(crate) at: u64,
 }
 
@@ -278,13 +278,13 @@ pub(crate) struct Trouble {
 
 /// Fence devices, their history and their readiness.
 #[utoipa::path(get, path = "/api/v1/fencing", operation_id = "show_fencing", tag = "nodes", responses(
-    (status = 200, description = "What is known about fencing", body = Fencing),
+    (status = 200, description = "The fencing status", body = Fencing),
 ))]
 pub(crate) async fn fencing(State(app): State<App>, user: User) -> Result<Json<Fencing>, Problem> {
     let all = app.daemon.run(&user.name, |cluster| {
         let Response::Devices(devices) = cluster.ask(Request::FencingDevices { target: None })?
         else {
-            bail!("an unexpected answer");
+            bail!("unexpected response from the daemon");
         };
         let history = shape(&fencing::history(cluster)?)?;
         Ok(Fencing { devices, history, readiness: shape(&cluster.readiness()?)? })
@@ -309,7 +309,7 @@ pub(crate) struct Membership {
     pub(crate) flags: Vec<String>,
     /// The members.
     pub(crate) members: Vec<Member>,
-    /// How long the token takes for one rotation while there is work, in microseconds.
+    /// The token rotation time while the ring is busy, in microseconds.
     pub(crate) rotation_us: Option<u64>,
     /// Tokens retransmitted by this node since it started.
     pub(crate) resent_tokens: u64,
@@ -360,16 +360,16 @@ pub(crate) struct Link {
     pub(crate) latency_us: Option<u64>,
     /// Average packet loss, per mille.
     pub(crate) lost_per_mille: u32,
-    /// The largest packet that arrives.
+    /// The path MTU.
     pub(crate) mtu: Option<u32>,
-    /// Whether it carries messages, and not just heartbeats.
+    /// Whether the link carries messages, and not just heartbeats.
     pub(crate) used: bool,
 }
 
 /// Quorum and membership, as this node sees them.
 #[utoipa::path(get, path = "/api/v1/membership", operation_id = "show_membership", tag = "nodes", responses(
     (status = 200, description = "Members, votes and links", body = Membership),
-    (status = 403, description = "Access rules apply to the user", body = Problem),
+    (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
 pub(crate) async fn membership(
     State(app): State<App>,

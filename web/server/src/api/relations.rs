@@ -17,7 +17,7 @@ use crate::problem::Problem;
 pub(crate) struct Relations {
     /// The resource id.
     pub(crate) id: String,
-    /// What it is a part of, the closest first.
+    /// The resource's ancestors, innermost first.
     pub(crate) within: Vec<String>,
     /// The resource's members.
     pub(crate) members: Vec<String>,
@@ -34,16 +34,16 @@ pub(crate) struct FailCount {
     pub(crate) node: String,
     /// `INFINITY` if the resource may not run there until it is cleaned up.
     pub(crate) count: String,
-    /// When it has failed last, in seconds since the epoch.
+    /// The time of the last failure, in seconds since the epoch.
     pub(crate) last_s: Option<u64>,
 }
 
 /// A resource's relations to other resources.
 #[utoipa::path(get, path = "/api/v1/resources/{id}/relations", operation_id = "show_relations", tag = "resources",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "The resource id")),
     responses(
-        (status = 200, description = "What it is a part of, its members, and its constraints", body = Relations),
-        (status = 404, description = "There is none with this id", body = Problem),
+        (status = 200, description = "The resource's ancestors, members and constraints", body = Relations),
+        (status = 404, description = "The resource does not exist", body = Problem),
     )
 )]
 pub(crate) async fn show(
@@ -58,7 +58,7 @@ pub(crate) async fn show(
 
 /// Resource fail counts, which persist until a cleanup.
 #[utoipa::path(get, path = "/api/v1/fail-counts", operation_id = "list_fail_counts", tag = "resources", responses(
-    (status = 200, description = "The counts that are not zero", body = Vec<FailCount>),
+    (status = 200, description = "The non-zero fail counts", body = Vec<FailCount>),
 ))]
 pub(crate) async fn fail_counts(
     State(app): State<App>,

@@ -75,7 +75,7 @@ pub(crate) struct New {
     operations: Vec<Action>,
     /// Append the resource to this group, which is created if necessary.
     group: Option<String>,
-    /// Run it on every node.
+    /// Run the resource on every node.
     #[serde(default)]
     clone: bool,
     /// Run the resource on every node, and promote one instance.
@@ -189,10 +189,10 @@ pub(crate) async fn list(
 
 /// A configured resource.
 #[utoipa::path(get, path = "/api/v1/resources/{id}", operation_id = "show_resource", tag = "resources",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "The resource id")),
     responses(
         (status = 200, description = "The resource", body = Configured),
-        (status = 404, description = "There is none with this id", body = Problem),
+        (status = 404, description = "The resource does not exist", body = Problem),
     )
 )]
 pub(crate) async fn show(
@@ -239,7 +239,7 @@ pub(crate) async fn create(
 
 /// Change parameters and meta-attributes of a resource.
 #[utoipa::path(patch, path = "/api/v1/resources/{id}", operation_id = "update_resource", tag = "resources", request_body = Update,
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
     user: User,
@@ -266,7 +266,7 @@ pub(crate) async fn update(
 
 /// Delete a resource and all constraints on it.
 #[utoipa::path(delete, path = "/api/v1/resources/{id}", operation_id = "delete_resource", tag = "resources",
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
@@ -278,7 +278,7 @@ pub(crate) async fn delete(
 
 /// Start, stop, move or restart a resource, or clear its failures.
 #[utoipa::path(post, path = "/api/v1/resources/{id}/actions", operation_id = "act_on_resource", tag = "resources", request_body = Order,
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
@@ -353,7 +353,7 @@ async fn clean_up(
         change::check_version(&manner, &cib)?;
         let mut warnings = Vec::new();
         match manner.dry_run {
-            true => warnings.push("what follows depends on the state that is found".to_owned()),
+            true => warnings.push("subsequent actions depend on the probe results".to_owned()),
             false => resource::clean_up(cluster, Some(&id), node)?,
         }
         let version = change::version(&cib);
@@ -448,12 +448,12 @@ pub(crate) struct Question {
     node: Option<String>,
 }
 
-/// Why a resource is where it is.
+/// Explain a resource's placement.
 #[utoipa::path(get, path = "/api/v1/resources/{id}/explanation", operation_id = "explain_resource", tag = "resources",
-    params(("id" = String, Path, description = "Its id"), Question),
+    params(("id" = String, Path, description = "The resource id"), Question),
     responses(
-        (status = 200, description = "The reasons", body = Explanation),
-        (status = 404, description = "There is no such resource or node", body = Problem),
+        (status = 200, description = "The explanation", body = Explanation),
+        (status = 404, description = "The resource or node does not exist", body = Problem),
     )
 )]
 pub(crate) async fn explain(

@@ -36,7 +36,7 @@ fn all(cib: &Doc) -> Vec<Named> {
 
 /// The parameters whose values are secrets.
 #[utoipa::path(get, path = "/api/v1/secrets", operation_id = "list_secrets", tag = "secrets", responses(
-    (status = 200, description = "Their names, without the values", body = Vec<Named>),
+    (status = 200, description = "The parameter names, without the values", body = Vec<Named>),
 ))]
 pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Named>>, Problem> {
     app.daemon.run(&user.name, |cluster| Ok(all(&cluster.cib()?))).await.map(Json)

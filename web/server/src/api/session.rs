@@ -47,8 +47,8 @@ type WithCookie<T> = ([(HeaderName, HeaderValue); 1], T);
     request_body = Credentials,
     responses(
         (status = 200, description = "Logged in", body = Session),
-        (status = 401, description = "The login is refused", body = Problem),
-        (status = 429, description = "Too many wrong passwords", body = Problem),
+        (status = 401, description = "Authentication failed", body = Problem),
+        (status = 429, description = "Too many failed logins", body = Problem),
     )
 )]
 pub(crate) async fn begin(
@@ -71,7 +71,7 @@ pub(crate) async fn begin(
     tag = "session",
     responses(
         (status = 200, description = "The user", body = Session),
-        (status = 401, description = "Nobody is logged in", body = Problem),
+        (status = 401, description = "Not logged in", body = Problem),
     )
 )]
 pub(crate) async fn show(user: User) -> Json<Session> {

@@ -31,7 +31,7 @@ pub(crate) struct Setting {
     pub(crate) about: String,
     /// The component that reads the setting; `null` if it has no effect.
     pub(crate) read_by: Option<String>,
-    /// Why it has no effect.
+    /// Why the setting has no effect.
     pub(crate) idle: Option<String>,
 }
 

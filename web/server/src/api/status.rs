@@ -27,9 +27,9 @@ pub(crate) struct Status {
     pub(crate) failures: Vec<Failure>,
     /// The latest fencing attempt per node.
     pub(crate) fencing: Vec<Fencing>,
-    /// What an operator has to know first, with the remedy.
+    /// Urgent problems and their remedies.
     pub(crate) attention: Vec<String>,
-    /// When this was the state, in seconds since the epoch.
+    /// The time of this snapshot, in seconds since the epoch.
     pub(crate) at_s: i64,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Node {
     pub(crate) fence_ready: Option<String>,
 }
 
-/// A time in which a node was not a member. Times are milliseconds since the epoch.
+/// A node outage. Times are milliseconds since the epoch.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct Absence {
     /// The node.
@@ -59,9 +59,9 @@ pub(crate) struct Absence {
     pub(crate) since_ms: u64,
     /// Whether the node shut down cleanly.
     pub(crate) announced: bool,
-    /// When and why the others stopped waiting for it.
+    /// When and why the node was declared lost.
     pub(crate) given_up: Option<GivenUp>,
-    /// When its fence was confirmed.
+    /// When fencing was confirmed.
     pub(crate) fenced_ms: Option<u64>,
     /// When the node rejoined.
     pub(crate) back_ms: Option<u64>,
@@ -92,10 +92,10 @@ pub(crate) struct Resource {
     pub(crate) state: String,
     /// The nodes where the resource is active.
     pub(crate) nodes: Vec<String>,
-    /// Since when it is in this state there, in seconds since the epoch.
+    /// When the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) since_s: Option<i64>,
-    /// What is unusual about it.
+    /// Notable conditions, such as `disabled` or `blocked`.
     pub(crate) notes: Vec<String>,
     /// The resource's members or instances.
     #[schema(no_recursion)]
@@ -127,7 +127,7 @@ pub(crate) struct Fencing {
     pub(crate) action: String,
     /// `pending`, `done` or `failed`.
     pub(crate) state: String,
-    /// The failure reason; for a pending operation, that of the previous attempt.
+    /// The failure reason; for a pending operation, why the previous attempt failed.
     pub(crate) reason: Option<String>,
     /// Whether fencing has failed too often to be retried immediately.
     pub(crate) given_up: bool,
@@ -139,9 +139,9 @@ pub(crate) struct Fencing {
     path = "/api/v1/status", operation_id = "show_status",
     tag = "status",
     responses(
-        (status = 200, description = "The state", body = Status),
-        (status = 401, description = "Nobody is logged in", body = Problem),
-        (status = 503, description = "The cluster cannot be asked", body = Problem),
+        (status = 200, description = "The cluster status", body = Status),
+        (status = 401, description = "Not logged in", body = Problem),
+        (status = 503, description = "The cluster is unavailable", body = Problem),
     )
 )]
 pub(crate) async fn status(State(app): State<App>, user: User) -> Result<Json<Status>, Problem> {

@@ -66,8 +66,8 @@ fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
         Order::Grant { i_have_checked } => {
             ensure!(
                 *i_have_checked,
-                "nobody here knows whether another site has the ticket {id}: make sure that none has, then \
-                 repeat with i_have_checked"
+                "cannot determine whether another site holds ticket {id}: make sure that no other site \
+                 does, then repeat with i_have_checked"
             );
             ("granted", Some("true"))
         }
@@ -81,7 +81,7 @@ fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
 
 /// All tickets.
 #[utoipa::path(get, path = "/api/v1/tickets", operation_id = "list_tickets", tag = "tickets", responses(
-    (status = 200, description = "Those with a state, and those that constraints name", body = Vec<Ticket>),
+    (status = 200, description = "The tickets that have a state or are referenced by constraints", body = Vec<Ticket>),
 ))]
 pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Ticket>>, Problem> {
     app.daemon.run(&user.name, |cluster| Ok(all(&cluster.cib()?))).await.map(Json)
@@ -89,7 +89,7 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
 
 /// Grant a ticket to this cluster, revoke it, or put it into standby and back.
 #[utoipa::path(post, path = "/api/v1/tickets/{id}/actions", operation_id = "act_on_ticket", tag = "tickets", request_body = Order,
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The ticket id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
@@ -102,7 +102,7 @@ pub(crate) async fn act(
 
 /// Delete the state of a ticket that is not granted to this cluster.
 #[utoipa::path(delete, path = "/api/v1/tickets/{id}", operation_id = "delete_ticket", tag = "tickets",
-    params(("id" = String, Path, description = "Its id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The ticket id"), Manner, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
@@ -112,7 +112,7 @@ pub(crate) async fn delete(
     change::make(&app, &user, manner, move |_, cib| {
         let known = all(cib).into_iter().find(|ticket| ticket.id == id);
         let known = known.ok_or_else(|| no_such(format!("ticket '{id}' does not exist")))?;
-        ensure!(!known.granted, "this cluster has the ticket {id}: revoke it first");
+        ensure!(!known.granted, "ticket {id} is granted to this cluster: revoke it first");
         Ok(tickets::forget(&id))
     })
     .await

@@ -68,7 +68,7 @@ pub(crate) struct Done {
     pub(crate) code: Option<i32>,
     /// Whether the result was as expected.
     pub(crate) good: bool,
-    /// Whether an earlier transition had asked for it.
+    /// Whether an earlier transition initiated the operation.
     #[serde(default)]
     pub(crate) earlier: bool,
     /// The agent's exit reason, or the device that confirmed a fence.
@@ -79,7 +79,7 @@ pub(crate) struct Done {
 #[utoipa::path(get, path = "/api/v1/transitions", operation_id = "list_transitions", tag = "transitions", params(Extent),
     responses(
         (status = 200, description = "The transitions that this node has recorded", body = Vec<Transition>),
-        (status = 403, description = "Access rules apply to the user", body = Problem),
+        (status = 403, description = "The user is restricted by ACLs", body = Problem),
     )
 )]
 pub(crate) async fn list(
@@ -96,11 +96,11 @@ pub(crate) async fn list(
 
 /// A transition.
 #[utoipa::path(get, path = "/api/v1/transitions/{id}", operation_id = "show_transition", tag = "transitions",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "The transition id")),
     responses(
         (status = 200, description = "The transition", body = Transition),
-        (status = 403, description = "Access rules apply to the user", body = Problem),
-        (status = 404, description = "This node has no record of it", body = Problem),
+        (status = 403, description = "The user is restricted by ACLs", body = Problem),
+        (status = 404, description = "This node has no record of the transition", body = Problem),
     )
 )]
 pub(crate) async fn show(

@@ -34,9 +34,9 @@ pub(crate) struct Findings {
 pub(crate) struct Faults {
     /// The number of simulated failures.
     pub(crate) tried: u64,
-    /// How many of them leave everything running that runs now.
+    /// The number of failures after which all currently running resources still run.
     pub(crate) survived: u64,
-    /// How many were not tried, as there are too many.
+    /// The number of failures skipped because of the simulation limit.
     pub(crate) left_out: u64,
     /// Whether all nodes were assumed to be up, because none is.
     pub(crate) assumed_up: bool,
@@ -58,9 +58,9 @@ pub(crate) struct Fault {
 pub(crate) struct Consequence {
     /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `fenced`, `moved` or `restarted`.
     pub(crate) outcome: String,
-    /// The resources, or the nodes if it is about fencing.
+    /// The resources, or the nodes for consequences that concern fencing.
     pub(crate) names: Vec<String>,
-    /// Why, or from where to where.
+    /// The reason, or the source and destination nodes.
     pub(crate) detail: String,
 }
 
@@ -77,9 +77,9 @@ pub(crate) struct Extent {
 #[utoipa::path(get, path = "/api/v1/configuration/verification", operation_id = "verify_configuration", tag = "configuration",
     params(Extent),
     responses(
-        (status = 200, description = "What was found", body = Findings),
-        (status = 403, description = "Access rules apply to the user", body = Problem),
-        (status = 503, description = "Failures are tried for somebody else", body = Problem),
+        (status = 200, description = "The findings", body = Findings),
+        (status = 403, description = "The user is restricted by ACLs", body = Problem),
+        (status = 503, description = "Another failure simulation is in progress", body = Problem),
     )
 )]
 pub(crate) async fn verify(
@@ -89,14 +89,14 @@ pub(crate) async fn verify(
 ) -> Result<Json<Findings>, Problem> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
-        let text = format!("faults={faults}: at most two nodes are lost at a time");
+        let text = format!("faults={faults}: at most two simultaneous node failures can be simulated");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text));
     }
     ensure_sees_all(&app, &user).await?;
     let turn = match faults {
         0 => None,
         _ => Some(TURN.try_acquire().map_err(|_| {
-            let text = "failures are being tried for another request";
+            let text = "another failure simulation is in progress";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
         })?),
     };

@@ -44,7 +44,7 @@ impl Client {
 fn read(status: u16, body: &[u8]) -> Result<Status, String> {
     if status == 200 {
         return serde_json::from_slice(body).map_err(|error| {
-            format!("its answer is not understood ({error}): does it have another release?")
+            format!("cannot parse the response ({error}): is the server running a different release?")
         });
     }
     let words = match serde_json::from_slice::<Problem>(body) {
@@ -53,7 +53,7 @@ fn read(status: u16, body: &[u8]) -> Result<Status, String> {
     };
     let plain = words.chars().map(|c| if c.is_control() { ' ' } else { c });
     let words: String = plain.take(WORDS_MAX).collect();
-    Err(format!("it answers \"{words}\""))
+    Err(format!("the server responded with \"{words}\""))
 }
 
 #[cfg(test)]

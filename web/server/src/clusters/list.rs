@@ -50,7 +50,7 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Entry>> {
         if let Some(name) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             let name = name.trim();
             let is_new = !name.is_empty() && sections.iter().all(|(known, _)| *known != name);
-            ensure!(is_new, "line {line}: each cluster needs a name of its own");
+            ensure!(is_new, "line {line}: each cluster needs a unique, non-empty name");
             sections.push((name, Vec::new()));
             continue;
         }
@@ -58,16 +58,16 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Entry>> {
         let setting = setting.filter(|(name, value)| SETTINGS.contains(name) && !value.is_empty());
         let setting = setting.with_context(|| {
             format!(
-                "line {line}: '{text}' is neither the name of a cluster in brackets nor a value for {}",
+                "line {line}: invalid line '{text}': expected a cluster name in brackets or a value for {}",
                 SETTINGS.join(", ")
             )
         })?;
         let section = sections.last_mut();
         let (_, settings) =
-            section.with_context(|| format!("line {line}: a cluster's name has to come first"))?;
+            section.with_context(|| format!("line {line}: settings must follow a cluster name"))?;
         settings.push(setting);
     }
-    ensure!(sections.len() <= CLUSTERS_MAX, "it has more than {CLUSTERS_MAX} clusters");
+    ensure!(sections.len() <= CLUSTERS_MAX, "the file lists more than {CLUSTERS_MAX} clusters");
     let entry = |(name, settings): Section<'_>| {
         Entry::new(name, &settings).with_context(|| format!("cluster {name}"))
     };
@@ -83,19 +83,20 @@ impl Entry {
         let file = |name: &str| match all(name)[..] {
             [] => Ok(None),
             [path] => Ok(Some(PathBuf::from(path))),
-            _ => bail!("{name} is there more than once"),
+            _ => bail!("{name} is set more than once"),
         };
         let urls = all("url").into_iter().map(server).collect::<anyhow::Result<Vec<String>>>()?;
-        ensure!(!urls.is_empty(), "url is missing: the address of one of its web servers");
-        ensure!(urls.len() <= SERVERS_MAX, "it has more than {SERVERS_MAX} servers");
+        ensure!(!urls.is_empty(), "url is missing: specify the address of one of the cluster's web servers");
+        ensure!(urls.len() <= SERVERS_MAX, "more than {SERVERS_MAX} servers are listed");
         let token_file = file("token_file")?.context(
-            "token_file is missing: a file with a token that 'systole web token create' has made there",
+            "token_file is missing: specify a file with a token from 'systole web token create' on that \
+             cluster",
         )?;
         let ca_file = file("ca_file")?;
         ensure!(
             ca_file.is_some() || urls.iter().all(|url| url.starts_with("http:")),
-            "ca_file is missing: a file with the certificates of its web servers, or of who has signed \
-             them"
+            "ca_file is missing: specify a file with the certificates of the cluster's web servers or \
+             their CA"
         );
         Ok(Entry { name: name.to_owned(), urls, token_file, ca_file })
     }

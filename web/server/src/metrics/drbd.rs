@@ -119,7 +119,7 @@ fn status() -> Vec<Resource> {
         Ok(done) if done.status.success() => {
             let known = serde_json::from_slice::<Vec<Resource>>(&done.stdout);
             let mut all = known.unwrap_or_else(|error| {
-                tracing::warn!("no metrics of DRBD: {PROGRAM} says something unknown: {error}");
+                tracing::warn!("cannot collect DRBD metrics: cannot parse the output of {PROGRAM}: {error}");
                 Vec::new()
             });
             find_split_brains(&mut all, Path::new(SPLIT_BRAINS));
@@ -127,11 +127,11 @@ fn status() -> Vec<Resource> {
         }
         Ok(done) => {
             let reason = String::from_utf8_lossy(&done.stderr);
-            tracing::debug!("no metrics of DRBD: {}", reason.trim());
+            tracing::debug!("cannot collect DRBD metrics: {}", reason.trim());
             Vec::new()
         }
         Err(error) => {
-            tracing::debug!("no metrics of DRBD: {error}");
+            tracing::debug!("cannot collect DRBD metrics: {error}");
             Vec::new()
         }
     }
@@ -178,10 +178,10 @@ fn devices(to: &mut Registry, all: &[Resource]) {
         ("ha_cluster_drbd_written", "KiB written to a volume", |d| d.written),
         ("ha_cluster_drbd_al_writes", "Updates of the activity log", |d| d.al_writes),
         ("ha_cluster_drbd_bm_writes", "Updates of the bitmap", |d| d.bm_writes),
-        ("ha_cluster_drbd_upper_pending", "Requests that DRBD has yet to answer", |d| {
+        ("ha_cluster_drbd_upper_pending", "Requests pending in DRBD", |d| {
             d.upper_pending
         }),
-        ("ha_cluster_drbd_lower_pending", "Requests that the disk has yet to answer", |d| {
+        ("ha_cluster_drbd_lower_pending", "Requests pending on the backing device", |d| {
             d.lower_pending
         }),
     ];
@@ -208,10 +208,10 @@ fn connections(to: &mut Registry, all: &[Resource]) {
         labels.insert(2, ("peer_role", connection.peer_role.to_lowercase()));
         (labels, 1.0)
     });
-    many(to, "ha_cluster_drbd_connections", "The connections of DRBD; always 1", states);
+    many(to, "ha_cluster_drbd_connections", "DRBD connections; always 1", states);
     type Value = fn(&PeerDevice) -> f64;
     let values: [(&str, &str, Value); 5] = [
-        ("ha_cluster_drbd_connections_sync", "How much is in sync, in per cent", |d| {
+        ("ha_cluster_drbd_connections_sync", "Percentage of data in sync", |d| {
             d.percent_in_sync
         }),
         ("ha_cluster_drbd_connections_received", "KiB received from the other node", |d| {
@@ -220,12 +220,12 @@ fn connections(to: &mut Registry, all: &[Resource]) {
         ("ha_cluster_drbd_connections_sent", "KiB sent to the other node", |d| d.sent),
         (
             "ha_cluster_drbd_connections_pending",
-            "Requests that the other node has yet to answer",
+            "Requests sent to the peer and not yet acknowledged",
             |d| d.pending,
         ),
         (
             "ha_cluster_drbd_connections_unacked",
-            "Requests of the other node that have yet to be answered",
+            "Requests received from the peer and not yet acknowledged",
             |d| d.unacked,
         ),
     ];

@@ -41,7 +41,7 @@ pub(super) fn votes(to: &mut Registry, ring: &Membership) {
 pub(super) fn links(to: &mut Registry, ring: &Membership) {
     let works = |peers: &[(_, bool)]| peers.iter().all(|(_, up)| *up);
     let faulty = ring.links.iter().filter(|(.., peers)| !works(peers)).count();
-    let help = "The number of links of this node that do not reach all others";
+    let help = "The number of this node's links that do not reach all peers";
     one(to, "ha_cluster_corosync_ring_errors", help, faulty as f64);
     let rings = ring.links.iter().map(|(number, address, peers)| {
         let labels = vec![
@@ -52,7 +52,7 @@ pub(super) fn links(to: &mut Registry, ring: &Membership) {
         ];
         (labels, flag(works(peers)))
     });
-    let help = "The links of this node: 1 if it reaches all others, 0 if not";
+    let help = "Status of each link of this node: 1 if it reaches all peers, 0 if not";
     many(to, "ha_cluster_corosync_rings", help, rings);
     let all = || {
         ring.health.peers.iter().flat_map(|peer| {
@@ -62,14 +62,14 @@ pub(super) fn links(to: &mut Registry, ring: &Membership) {
         })
     };
     let up = all().map(|(labels, link)| (labels, flag(link.up)));
-    many(to, "systole_link_up", "Whether another node is heard on a link", up);
+    many(to, "systole_link_up", "Whether the link to a peer is up", up);
     let latency = all().filter_map(|(labels, link)| Some((labels, seconds(link.latency_us?))));
-    let help = "The average time to another node and back";
+    let help = "The average round-trip time to a peer";
     many(to, "systole_link_latency_seconds", help, latency);
     let loss = all().map(|(labels, link)| (labels, f64::from(link.lost_per_mille) / 1000.0));
-    many(to, "systole_link_loss_ratio", "The part of all packets that is lost", loss);
+    many(to, "systole_link_loss_ratio", "The fraction of packets lost", loss);
     if let Some(rotation) = ring.health.rotation_us {
-        let help = "How long the token takes for one rotation while there is work";
+        let help = "Token rotation time while the ring is busy";
         one(to, "systole_ring_rotation_seconds", help, seconds(rotation));
     }
     let resent = Family::<Labels, Counter>::default();
@@ -80,5 +80,5 @@ pub(super) fn links(to: &mut Registry, ring: &Membership) {
     for (what, count) in counts {
         resent.get_or_create(&vec![("what", what.to_owned())]).inc_by(count);
     }
-    to.register("systole_ring_resent", "Tokens and messages that this node has sent again", resent);
+    to.register("systole_ring_resent", "Tokens and messages retransmitted by this node", resent);
 }

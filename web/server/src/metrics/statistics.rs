@@ -25,7 +25,7 @@ impl Statistics {
             Response::Cmap(keys) => {
                 Ok(Statistics::of(keys.into_iter().map(|(key, _, value)| (key, value))))
             }
-            _ => bail!("an unexpected answer"),
+            _ => bail!("unexpected response from the daemon"),
         }
     }
 
@@ -41,10 +41,10 @@ impl Statistics {
             let queue = key.strip_prefix("queue.")?.to_owned();
             Some((vec![("queue", queue)], length.parse().ok()?))
         });
-        let help = "What waits or is under way in the daemon of this node, by queue";
+        let help = "The number of queued or running items in each queue of this node's daemon";
         many(to, "systole_queue_length", help, queues);
         if let Some(planning) = self.planning() {
-            let help = "How long this node took to plan what to do, while it was the DC";
+            let help = "Time spent computing transitions while this node was the DC";
             to.register("systole_planning_seconds", help, planning);
         }
     }
@@ -81,9 +81,9 @@ impl Statistics {
             }
         }
         if !states.is_empty() {
-            let help = "The disks by which this node is fenced, with their status; always 1";
+            let help = "This node's SBD devices and their status; always 1";
             many(to, "ha_cluster_sbd_devices", help, states);
-            let help = "The times on these disks, in seconds";
+            let help = "The timeouts configured on the SBD devices, in seconds";
             many(to, "ha_cluster_sbd_timeouts", help, timeouts);
         }
     }

@@ -89,22 +89,22 @@ impl Timings {
         for (name, help, histogram) in [
             (
                 "systole_detection_seconds",
-                "From the loss of a node until the others gave it up",
+                "Time from the loss of a node until it was declared lost",
                 &self.detection,
             ),
             (
                 "systole_fence_seconds",
-                "From giving up a node until its fence was confirmed",
+                "Time from declaring a node lost until its fencing was confirmed",
                 &self.fence,
             ),
             (
                 "systole_recovery_seconds",
-                "From the loss of a node until everything was done about it",
+                "Time from the loss of a node until recovery was complete",
                 &self.recovery,
             ),
             (
                 "systole_transition_seconds",
-                "How long plans with actions took to be carried out",
+                "Duration of transitions that had actions",
                 &self.transition,
             ),
         ] {

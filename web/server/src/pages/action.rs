@@ -122,18 +122,19 @@ pub(super) async fn resource(
         Order::Manage => format!("Resume managing {id}"),
         Order::Unmanage => format!("Stop managing {id}"),
         Order::Move { node } => format!("Move {id} to {node}"),
-        Order::Ban { node } => format!("Keep {id} away from {node}"),
-        Order::Clear => format!("Let the cluster choose the node of {id} again"),
+        Order::Ban { node } => format!("Ban {id} from {node}"),
+        Order::Clear => format!("Let the cluster choose the node for {id} again"),
         Order::Restart => format!("Restart {id}"),
         Order::CleanUp { .. } => format!("Clear the failures of {id}"),
     };
     let note = match &order {
-        Order::Restart => "Once everything has stopped, it starts again.",
-        Order::Unmanage => "It stays as it is, and the cluster neither stops nor recovers it.",
-        Order::Move { .. } => "It stays there until you let the cluster choose the node again.",
+        Order::Restart => "The resource is stopped completely, then started again.",
+        Order::Unmanage => "The resource stays in its current state, and the cluster does not stop or \
+            recover it.",
+        Order::Move { .. } => "The resource stays on that node until you let the cluster choose the node \
+            again.",
         Order::CleanUp { .. } => {
-            "The cluster forgets the failures, finds out the present state, and tries again what \
-             has failed."
+            "The cluster clears the failures, probes the current state, and retries the failed operations."
         }
         _ => "",
     };
@@ -156,21 +157,21 @@ pub(super) async fn node(
     let (title, note) = match &order {
         Order::Standby => (
             format!("Move all resources off {name}"),
-            "It stays a member of the cluster, and runs no resources until you end the standby.",
+            "The node remains a cluster member, but runs no resources until you take it out of standby.",
         ),
         Order::Unstandby => (format!("Let resources run on {name} again"), ""),
         Order::Maintenance => (
             format!("Put {name} into maintenance"),
-            "What runs there goes on, and the cluster neither checks nor recovers it.",
+            "The node's resources keep running, but the cluster does not monitor or recover them.",
         ),
-        Order::Unmaintenance => (format!("End the maintenance of {name}"), ""),
+        Order::Unmaintenance => (format!("Take {name} out of maintenance"), ""),
         Order::Fence => {
-            let text = "nodes are fenced on the command line";
+            let text = "nodes can only be fenced from the command line";
             let remedy = format!("systole stonith fence {name}");
             return Err(Problem::new(StatusCode::NOT_FOUND, text).remedy(remedy).into());
         }
         Order::ConfirmFenced { .. } => {
-            let text = "that a node is down is confirmed on the command line";
+            let text = "a node can only be confirmed as down from the command line";
             let remedy = format!("systole stonith confirm {name} --i-have-checked");
             return Err(Problem::new(StatusCode::NOT_FOUND, text).remedy(remedy).into());
         }

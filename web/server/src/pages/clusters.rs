@@ -44,7 +44,7 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
         Ok(status) => Row::of(status.cluster.clone(), "/", &status, Date::now().epoch()),
         Err(problem) => Row {
             matters: vec![problem.to_string()],
-            ..Row::unknown("This cluster", "/", Tone::Bad, "It does not answer on this node.")
+            ..Row::unknown("This cluster", "/", Tone::Bad, "The cluster is not responding on this node.")
         },
     };
     let others = app.clusters.iter().map(|other: &Other| {
@@ -80,12 +80,12 @@ impl Row {
     fn of_other(name: String, url: &str, known: Known) -> Row {
         match (known.silent, known.heard) {
             (Some((since_s, reason)), heard) => {
-                let text = format!("There has been no answer since {}.", Moment::of(since_s).exact);
+                let text = format!("No response since {}.", Moment::of(since_s).exact);
                 let heard = heard.map(|heard| Moment::of(heard.at_s));
                 Row { matters: vec![reason], heard, ..Row::unknown(&name, url, Tone::Bad, &text) }
             }
             (None, Some(heard)) => Row::of(name, url, &heard.status, heard.at_s),
-            (None, None) => Row::unknown(&name, url, Tone::Busy, "It is being asked."),
+            (None, None) => Row::unknown(&name, url, Tone::Busy, "Waiting for the first response."),
         }
     }
 
@@ -113,8 +113,8 @@ fn together(rows: &[Row]) -> (Tone, String) {
     let wrong = rows.iter().filter(|row| row.tone >= Tone::Warning);
     let wrong: Vec<&str> = wrong.map(|row| row.name.as_str()).collect();
     let text = match (wrong.len(), tone) {
-        (0, Tone::Busy) => "Some clusters are at work or have yet to answer.".to_owned(),
-        (0, _) => "All clusters are well.".to_owned(),
+        (0, Tone::Busy) => "Some clusters are busy or have not responded yet.".to_owned(),
+        (0, _) => "All clusters are healthy.".to_owned(),
         (1, _) => format!("{} needs attention.", wrong[0]),
         _ => format!("{} need attention.", list(&wrong)),
     };

@@ -34,13 +34,13 @@ fn words(constraint: Node<'_>) -> String {
     match constraint.name() {
         "rsc_location" if constraint.attr("node").is_some() => {
             let how = match (against, always) {
-                (false, true) => "runs whenever it can on",
+                (false, true) => "runs whenever possible on",
                 (false, false) => "prefers",
                 (true, false) => "avoids",
                 (true, true) => "never runs on",
             };
             let by_hand = constraint.attr("id").is_some_and(|id| id.starts_with("cli-"));
-            let origin = if by_hand { ", because somebody has moved it" } else { "" };
+            let origin = if by_hand { ", because it was moved manually" } else { "" };
             format!("{} {how} {}{weight}{origin}", named("rsc"), named("node"))
         }
         "rsc_colocation" if constraint.attr("rsc").is_some() => {

@@ -66,7 +66,7 @@ pub(super) async fn show(
         Ok(Some((transition, logs.map_err(|error| format!("{error:#}")))))
     });
     let Some((transition, logs)) = read.await? else {
-        let text = format!("this node has no record of a reaction of the cluster called {id}");
+        let text = format!("this node has no record of a transition {id}");
         return Err(Problem::new(StatusCode::NOT_FOUND, text).into());
     };
     let Transition { at_ms, ended_ms, .. } = transition;

@@ -55,7 +55,7 @@ pub(super) type Shown = Result<Html<String>, Fault>;
 /// Renders a page's template.
 pub(super) fn render(page: &impl Template) -> Shown {
     page.render().map(Html).map_err(|error| {
-        let text = format!("this page cannot be made: {error}");
+        let text = format!("cannot render this page: {error}");
         Fault(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
     })
 }
@@ -86,21 +86,22 @@ impl IntoResponse for Fault {
             StatusCode::SERVICE_UNAVAILABLE
             | StatusCode::GATEWAY_TIMEOUT
             | StatusCode::BAD_GATEWAY => (
-                "The cluster does not answer on this node",
-                "What runs on other nodes is not affected, and their consoles show the cluster as \
-                 well. On this node, 'systole status' and the system's log say more. This page \
-                 looks again every few seconds.",
+                "The cluster is not responding on this node",
+                "Resources on other nodes are not affected, and you can use those nodes' consoles. For \
+                 details, see 'systole status' and the system log on this node. This page refreshes every \
+                 few seconds.",
             ),
             StatusCode::FORBIDDEN => (
-                "You may not see or do this",
-                "The cluster's access rules (ACLs) decide what each user may see and change. \
-                 Those who administer the cluster can extend yours.",
+                "Permission denied",
+                "The cluster's access control lists (ACLs) determine what each user can view and change. \
+                 Ask a cluster administrator for access.",
             ),
             StatusCode::NOT_FOUND => (
-                "This does not exist",
-                "It may have been removed or renamed. The overview shows what there is.",
+                "Not found",
+                "The object may have been removed or renamed. The overview lists the current resources and \
+                 nodes.",
             ),
-            _ => ("That did not work", "The overview shows the present state."),
+            _ => ("The request failed", "The overview shows the current state."),
         };
         // Only logged-in users get here; others see the login form.
         let frame = Frame { user: "you".to_owned(), ..Frame::default() };

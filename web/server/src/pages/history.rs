@@ -54,7 +54,7 @@ pub(super) async fn show(
         Ok((record::newest(cluster, SHOWN)?, fencing::history(cluster)?))
     });
     let (Some(entries), fences) = read.await? else {
-        let text = "the history is not subject to access rules, so only users without any see it";
+        let text = "the history cannot be filtered by ACLs, so only unrestricted users can view it";
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     };
     let mut events: Vec<Event> = entries.into_iter().filter_map(told).collect();
@@ -81,7 +81,7 @@ fn told(entry: Entry) -> Option<Event> {
             Event::new(absence.since_ms, Tone::Warning, absence.to_string(), Vec::new())
         }
         Entry::Gap { at_ms, lost } => {
-            let title = format!("{lost} entries are missing here: too much happened at once");
+            let title = format!("{lost} entries were dropped here: too many events occurred at once");
             Event::new(at_ms, Tone::Warning, title, Vec::new())
         }
     })
@@ -103,7 +103,7 @@ fn reaction(transition: &Transition) -> Event {
         Outcome::Complete => String::new(),
         outcome => format!(" ({})", outcome.to_string().to_lowercase()),
     };
-    let title = format!("The cluster acted: {}{end}", transition.reason);
+    let title = format!("Transition: {}{end}", transition.reason);
     let tone = if failed { Tone::Bad } else { Tone::Good };
     let page = Some(transition.id.clone());
     Event { page, ..Event::new(transition.at_ms, tone, title, lines.collect()) }
@@ -115,7 +115,7 @@ fn fence(entry: fencing::Entry) -> Event {
         "failed" => (Tone::Bad, "could not be fenced"),
         _ => (Tone::Busy, "is being fenced"),
     };
-    let by = entry.device.map(|device| format!("By the device {device}")).into_iter();
+    let by = entry.device.map(|device| format!("Fence device: {device}")).into_iter();
     let title = format!("Node {} {end} ({})", entry.target, entry.action);
     Event::new(entry.at.saturating_mul(1000), tone, title, by.chain(entry.reason).collect())
 }

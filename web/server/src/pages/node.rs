@@ -58,8 +58,8 @@ pub(super) async fn show(
     let view = state.view.nodes.iter().find(|node| *node.name == *name);
     let (Some(node), Some(view)) = (node, view) else {
         let text = match node {
-            Some(node) => format!("nothing more is known about node {name}: {}", node.state),
-            None => format!("there is no node {name}"),
+            Some(node) => format!("no details are available for node {name}: {}", node.state),
+            None => format!("node {name} does not exist"),
         };
         return Err(Problem::new(StatusCode::NOT_FOUND, text).into());
     };
@@ -86,7 +86,7 @@ pub(super) async fn show(
         absence: node.absence.as_ref().map(|away| format!("Away {}.", away.since())),
         fencing: match ready {
             Some(ready) => ready.to_string(),
-            None => "Whether this node can be fenced is not checked.".to_owned(),
+            None => "Fence readiness is not checked for this node.".to_owned(),
         },
         running: running.collect(),
         links: peers.filter(|peer| peer.name == name).flat_map(|peer| peer.links.clone()).collect(),

@@ -69,18 +69,18 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
     let quorum = match (&state.ring, state.status.quorate) {
         (Some(ring), true) => {
             format!(
-                "It has quorum: {} of {} votes, {} are needed.",
+                "This partition has quorum: {} of {} votes, {} required.",
                 ring.total_votes, ring.expected_votes, ring.quorum
             )
         }
         (Some(ring), false) => {
             format!(
-                "It has no quorum: {} of {} votes, {} are needed.",
+                "This partition has no quorum: {} of {} votes, {} required.",
                 ring.total_votes, ring.expected_votes, ring.quorum
             )
         }
-        (None, true) => "It has quorum.".to_owned(),
-        (None, false) => "It has no quorum.".to_owned(),
+        (None, true) => "This partition has quorum.".to_owned(),
+        (None, false) => "This partition has no quorum.".to_owned(),
     };
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
@@ -98,9 +98,9 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
 fn nodes(state: &State) -> Vec<Node> {
     let node = |node: &cli_operator::status::Node| {
         let (links, links_tone) = match state.links(&node.name) {
-            Some((up, all)) if up == all => (format!("{up} of {all} work"), Tone::Good),
-            Some((0, all)) => (format!("0 of {all} work"), Tone::Bad),
-            Some((up, all)) => (format!("{up} of {all} work"), Tone::Warning),
+            Some((up, all)) if up == all => (format!("{up} of {all} up"), Tone::Good),
+            Some((0, all)) => (format!("0 of {all} up"), Tone::Bad),
+            Some((up, all)) => (format!("{up} of {all} up"), Tone::Warning),
             None if state.ring.is_some() => ("this node".to_owned(), Tone::Good),
             None => ("not shown".to_owned(), Tone::Off),
         };
@@ -188,7 +188,7 @@ pub(super) fn tone(resource: &Resource) -> Tone {
 fn add_rows(state: &State, resource: &Resource, depth: usize, rows: &mut Vec<Row>) {
     let mut words = vec![match (resource.members.is_empty(), active(resource)) {
         (true, _) => resource.state.clone(),
-        (false, (active, all)) => format!("{active} of {all} run"),
+        (false, (active, all)) => format!("{active} of {all} running"),
     }];
     words.extend(resource.notes.iter().cloned());
     let past = state.past(&resource.id, &resource.nodes);
@@ -235,7 +235,7 @@ pub(super) fn matters(status: &Status) -> Vec<Matter> {
             "" => cib_model::exit_status_text(failure.code),
             reason => reason,
         };
-        let text = format!("{id}: {action} has failed on {}: {why}.", failure.node);
+        let text = format!("{id}: {action} failed on {}: {why}.", failure.node);
         failed.push(id);
         all.push(Matter { text, resource: Some(id.to_owned()) });
     }
@@ -263,26 +263,26 @@ pub(super) fn verdict(status: &Status, matters: usize) -> (Tone, String) {
     let (running, _) =
         status.resources.iter().map(active).fold((0, 0), |sum, part| (sum.0 + part.0, 0));
     let busy = status.resources.iter().any(in_motion);
-    let things = if matters == 1 { "1 thing needs" } else { &format!("{matters} things need") };
+    let things = if matters == 1 { "1 issue needs" } else { &format!("{matters} issues need") };
     let online = status.nodes.iter().filter(|node| node.state.starts_with("online")).count();
     if !status.quorate {
-        (Tone::Bad, "This part of the cluster has no quorum, so it starts nothing.".to_owned())
+        (Tone::Bad, "This partition has no quorum, so it cannot start resources.".to_owned())
     } else if status.dc.is_none() {
         (Tone::Busy, "The cluster is forming.".to_owned())
     } else if !down.is_empty() && busy {
-        (Tone::Busy, format!("The cluster is at work: {} not running yet.", are(&down)))
+        (Tone::Busy, format!("Transition in progress: {} not running yet.", are(&down)))
     } else if !down.is_empty() {
         (Tone::Bad, format!("{} not running.", are(&down)))
     } else if busy {
         (
             Tone::Busy,
-            "The cluster is at work: resources are being started, stopped or checked.".to_owned(),
+            "Transition in progress: resources are being started, stopped or checked.".to_owned(),
         )
     } else if matters > 0 {
-        (Tone::Warning, format!("Everything runs, but {things} attention."))
+        (Tone::Warning, format!("All resources are running, but {things} attention."))
     } else {
         let (nodes, resources) = (count(online, "node"), count(running, "resource"));
-        (Tone::Good, format!("All is well: {nodes} online, {resources} running."))
+        (Tone::Good, format!("Healthy: {nodes} online, {resources} running."))
     }
 }
 

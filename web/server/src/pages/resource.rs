@@ -158,14 +158,14 @@ fn operations(
         for (entry, op) in own.flat_map(|entry| view.ops(entry).iter().map(move |op| (entry, op))) {
             let action = op.operation().unwrap_or("operation");
             let name = match op.interval_ms {
-                0 if op.is_probe() => "first check".to_owned(),
+                0 if op.is_probe() => "probe".to_owned(),
                 0 => action.to_owned(),
                 ms => format!("{action} every {} s", ms / 1000),
             };
             let part = &*view.resources[entry.rsc].shown_id;
             let code = op.rc.unwrap_or(-1);
             let (tone, result) = match op.status {
-                Some(-1) => (Tone::Busy, "under way"),
+                Some(-1) => (Tone::Busy, "in progress"),
                 _ if code == op.target_rc || code == 0 => (Tone::Good, exit_status_text(code)),
                 // "Not running" is the expected result of a probe.
                 _ if op.is_probe() => (Tone::Off, exit_status_text(code)),
@@ -202,8 +202,8 @@ fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
     let (start, longest_start) = durations(record, id, "start", 0)?;
     let (stop, longest_stop) = durations(record, id, "stop", 0).unwrap_or_default();
     Some(format!(
-        "If it fails, that is noticed within {noticed}. It usually runs again {} later; so far, it has taken \
-         {} at worst.",
+        "A failure is detected within {noticed}. Recovery typically takes another {}; the longest so far \
+         was {}.",
         duration(stop + start),
         duration(longest_stop + longest_start)
     ))
@@ -233,9 +233,9 @@ fn failures(state: &State, id: &str) -> Vec<String> {
                 };
                 let last = match entry.last_failure {
                     0 => String::new(),
-                    at => format!(", last {} ago ({})", Moment::of(at).ago, Moment::of(at).exact),
+                    at => format!(", most recently {} ago ({})", Moment::of(at).ago, Moment::of(at).exact),
                 };
-                all.push((entry.last_failure, format!("It has failed {times} on {node}{last}.")));
+                all.push((entry.last_failure, format!("The resource failed {times} on {node}{last}.")));
             }
         }
     }
@@ -250,7 +250,7 @@ fn failures(state: &State, id: &str) -> Vec<String> {
             let node = &view.nodes[failed.node].name;
             let reason = reason.unwrap_or_else(|| exit_status_text(code));
             let at = failed.op.last_rc_change().unwrap_or(0);
-            all.push((at, format!("The {action} of {rsc} has failed on {node}: {reason}")));
+            all.push((at, format!("The {action} of {rsc} failed on {node}: {reason}")));
         }
     }
     all.sort_by_key(|(at, _)| std::cmp::Reverse(*at));

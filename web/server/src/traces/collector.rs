@@ -58,7 +58,8 @@ impl Collector {
         };
         for name in variables.keys().filter(|name| !own(name)) {
             warn!(
-                "{name} has no effect: traces are sent by HTTP as JSON, with the defaults of this server"
+                "{name} has no effect: traces are always sent as JSON over HTTP, with this server's \
+                 defaults"
             );
         }
         let in_plain_text = collector.uri.scheme_str() == Some("http");
@@ -85,8 +86,8 @@ impl Collector {
         };
         let uri = url.parse::<Uri>().ok().filter(is_plain).with_context(|| {
             format!(
-                "{setting} does not have the form http://HOST:PORT or https://HOST:PORT; a login \
-                 belongs in {ALL}HEADERS"
+                "{setting} does not have the form http://HOST:PORT or https://HOST:PORT; put credentials \
+                 in {ALL}HEADERS"
             )
         })?;
         let headers = find("HEADERS").map(|(name, text)| headers(name, text)).transpose()?;
@@ -155,12 +156,12 @@ fn judge(status: u16, answer: &[u8]) -> Result<(), Trouble> {
             // A 64-bit number may be encoded as a string.
             let rejected = answer["partialSuccess"]["rejectedSpans"].to_string();
             match rejected.trim_matches('"').parse::<u64>() {
-                Ok(count @ 1..) => Err(Trouble::Refused(format!("it rejects {count} spans"))),
+                Ok(count @ 1..) => Err(Trouble::Refused(format!("the collector rejected {count} spans"))),
                 _ => Ok(()),
             }
         }
-        429 | 502..=504 => Err(Trouble::Later(format!("it answers with HTTP status {status}"))),
-        _ => Err(Trouble::Refused(format!("it answers with HTTP status {status}"))),
+        429 | 502..=504 => Err(Trouble::Later(format!("the collector responded with HTTP status {status}"))),
+        _ => Err(Trouble::Refused(format!("the collector responded with HTTP status {status}"))),
     }
 }
 
@@ -173,7 +174,7 @@ fn trusted_here() -> anyhow::Result<&'static Path> {
     ];
     let found = known.into_iter().map(Path::new).find(|path| path.exists());
     found.with_context(|| {
-        format!("this system has no list of trusted certificates: name one in {ALL}CERTIFICATE")
+        format!("this system has no list of trusted certificates: specify one in {ALL}CERTIFICATE")
     })
 }
 
