@@ -19,7 +19,7 @@ pub fn misread_duration(text: &str) -> Option<String> {
         None => parse_ms(text)?,
     };
     if ms > i64::from(u32::MAX) {
-        return Some("is read as 49 days, which is the longest duration".to_owned());
+        return Some("is read as 49 days, the maximum duration".to_owned());
     }
     let (number, rest) = scan_prefix(text)?;
     // A fraction of zeros changes nothing.
@@ -34,10 +34,10 @@ pub fn misread_duration(text: &str) -> Option<String> {
 pub(crate) fn misread_plain_duration(text: &str) -> Option<String> {
     match parse_duration_seconds(text) {
         Some(seconds) => {
-            Some(format!("is ignored, because ISO 8601 is not read here: write {seconds}s"))
+            Some(format!("is ignored because ISO 8601 durations are not supported here: use {seconds}s"))
         }
         None if parse_ms(text).is_none() && !text.is_empty() => {
-            Some("is ignored: it has to be a duration, such as 30s".to_owned())
+            Some("is ignored: expected a duration, such as 30s".to_owned())
         }
         None => misread_duration(text),
     }

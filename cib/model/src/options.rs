@@ -145,11 +145,11 @@ impl OptionDef {
             Check::Any | Check::Delays => return None,
             Check::Bool => "true or false".to_owned(),
             Check::Duration | Check::PlainDuration => "a duration, such as 30s".to_owned(),
-            Check::Integer => "a whole number or INFINITY".to_owned(),
-            Check::Count => "a whole number that is not negative, or INFINITY".to_owned(),
-            Check::PositiveInteger => "a whole number above 0, or INFINITY".to_owned(),
+            Check::Integer => "an integer or INFINITY".to_owned(),
+            Check::Count => "a non-negative integer or INFINITY".to_owned(),
+            Check::PositiveInteger => "a positive integer or INFINITY".to_owned(),
             Check::Percentage => "a percentage".to_owned(),
-            Check::Date => "a date as in ISO 8601".to_owned(),
+            Check::Date => "an ISO 8601 date".to_owned(),
             Check::OneOf(list) => format!("one of {}", list.join(", ")),
         })
     }
@@ -212,141 +212,142 @@ pub const OPTIONS: &[OptionDef] = &[
         .about(Part::Controller, "Messaging and membership layer in use (set by the cluster)"),
     plain("cluster-name").about(Part::Controller, "Name of the cluster, for display"),
     option("dc-deadtime", "20s", Check::Duration)
-        .about(Part::Controller, "How long a starting node waits for others"),
+        .about(Part::Controller, "Time that a starting node waits for the other nodes"),
     option("cluster-recheck-interval", "15min", Check::Duration).about(
         Part::Controller,
-        "How often to plan again even if nothing happens, as rules may depend on the time",
+        "Interval at which the scheduler reruns without an event, to evaluate time-based rules",
     ),
     option("election-timeout", "2min", Check::Duration)
-        .about(Part::Controller, "How long the choice of a designated controller may take")
+        .about(Part::Controller, "Timeout for the election of a designated controller")
         .advanced(),
     option("shutdown-escalation", "20min", Check::Duration)
-        .about(Part::Controller, "How long a node may take to leave before it just exits")
+        .about(Part::Controller, "Timeout for a graceful shutdown, after which the daemon exits anyway")
         .advanced(),
     renamed("join-integration-timeout", "crmd-integration-timeout", "3min", Check::Duration)
-        .about(Part::Controller, "How long a joining node may take to answer")
+        .about(Part::Controller, "Timeout for a joining node to respond")
         .advanced(),
     renamed("join-finalization-timeout", "crmd-finalization-timeout", "30min", Check::Duration)
-        .about(Part::Controller, "How long joining may take as a whole")
+        .about(Part::Controller, "Timeout for the entire join process")
         .advanced(),
     renamed("transition-delay", "crmd-transition-delay", "0s", Check::Duration)
-        .about(Part::Controller, "How long to wait for further changes before acting")
+        .about(Part::Controller, "Delay before a transition starts, to collect further changes")
         .advanced(),
     option("fence-limit", "2", Check::Integer).about(
         Part::Controller,
-        "How often, within fence-limit-interval, nodes may be fenced because of failures of the \
-         same resource, or the same node because of any; in the whole cluster twice as often, or \
-         once for each node. Then the failed resource is blocked. 0 for no limit",
+        "Maximum number of fencing operations per fence-limit-interval caused by failures of one resource, \
+         or targeting one node after any resource failure; the cluster-wide limit is twice this, or one \
+         per node. At the limit, the failed resource is blocked. 0 for no limit",
     ),
     option("fence-limit-interval", "1h", Check::Duration)
-        .about(Part::Controller, "The time for which fence-limit counts"),
+        .about(Part::Controller, "Time window for fence-limit"),
     option("fencing-verify-interval", "5min", Check::Duration).about(
         Part::Fencer,
-        "How often each node verifies that it can use the fence devices of the others, 0 for never",
+        "Interval at which each node verifies that it can use the other nodes' fence devices, 0 to disable",
     ),
     option("no-quorum-policy", "stop", QUORUM)
-        .about(Part::Scheduler, "What to do with resources in a partition without quorum"),
+        .about(Part::Scheduler, "Policy for resources in a partition without quorum"),
     option("shutdown-lock", "false", Check::Bool)
-        .about(Part::Scheduler, "Keep resources with a node that is shut down"),
+        .about(Part::Scheduler, "Whether to lock resources to a node that is shut down"),
     option("shutdown-lock-limit", "0", Check::Duration).about(
         Part::Scheduler,
-        "How long resources are kept with a node that is shut down, 0 for ever",
+        "Maximum time that resources stay locked to a node that is shut down, 0 for no limit",
     ),
     option("enable-acl", "false", Check::Bool)
-        .about(Part::Cib, "Whether users have only the rights that the acls section gives them"),
+        .about(Part::Cib, "Whether to enforce the access control lists in the acls section"),
     option("symmetric-cluster", "true", Check::Bool)
-        .about(Part::Scheduler, "Whether resources may run on any node unless told otherwise"),
+        .about(Part::Scheduler, "Whether resources may run on any node by default"),
     option("maintenance-mode", "false", Check::Bool)
-        .about(Part::Scheduler, "Whether to leave all resources alone"),
+        .about(Part::Scheduler, "Whether to suspend management of all resources"),
     option("start-failure-is-fatal", "true", Check::Bool)
         .about(Part::Scheduler, "Whether one failed start bans a resource from the node"),
     option("enable-startup-probes", "true", Check::Bool)
-        .about(Part::Scheduler, "Whether to look for active resources on nodes that join")
+        .about(Part::Scheduler, "Whether to probe for active resources on nodes that join")
         .advanced(),
     option("fence-remote-without-quorum", "false", Check::Bool)
         .about(Part::Scheduler, "Whether remote nodes may be fenced without quorum"),
     renamed("fencing-enabled", "stonith-enabled", "true", Check::Bool).about(
         Part::Scheduler,
-        "Whether nodes may be fenced: never switch this off with shared data",
+        "Whether nodes may be fenced; never disable this with shared data",
     ),
     renamed("fencing-action", "stonith-action", "reboot", Check::OneOf(&["reboot", "off"]))
-        .about(Part::Scheduler, "Whether fencing restarts a node or switches it off"),
+        .about(Part::Scheduler, "Whether fencing reboots a node or powers it off"),
     renamed("fencing-reaction", "fence-reaction", "stop", Check::OneOf(&["stop", "panic"])).about(
         Part::Controller,
-        "What a node does when told that it was fenced: stop its resources, or restart its host",
+        "Reaction of a node that is notified of its own fencing: stop its resources, or reboot its host",
     ),
     renamed("fencing-timeout", "stonith-timeout", "60s", Check::Duration)
-        .about(Part::Scheduler, "How long fencing a node may take"),
+        .about(Part::Scheduler, "Timeout for fencing a node"),
     option("have-watchdog", "false", Check::Bool)
         .about(Part::Scheduler, "Whether nodes have a watchdog (set by the cluster)"),
     renamed("fencing-watchdog-timeout", "stonith-watchdog-timeout", "0", Check::Any)
-        .about(Part::Controller, "After what time a lost node counts as restarted by its watchdog"),
+        .about(Part::Controller, "Time after which a lost node is assumed to have been reset by its \
+            watchdog"),
     renamed("fencing-max-attempts", "stonith-max-attempts", "10", Check::PositiveInteger).about(
         Part::Controller,
-        "How often fencing is tried before the cluster waits for a reason to try again",
+        "Maximum number of fencing attempts before the cluster waits for an event to retry",
     ),
     option("concurrent-fencing", "true", Check::Bool)
-        .about(Part::Scheduler, "Whether several nodes may be fenced at a time"),
+        .about(Part::Scheduler, "Whether several nodes may be fenced concurrently"),
     option("startup-fencing", "true", Check::Bool)
         .about(Part::Scheduler, "Whether to fence nodes not seen since the cluster started")
         .advanced(),
     option("priority-fencing-delay", "0", Check::Duration).about(
         Part::Scheduler,
-        "How long to spare the node with the more important resources when a cluster splits",
+        "Delay before fencing the node with the higher-priority resources when the cluster splits",
     ),
     option("node-pending-timeout", "0", Check::Duration)
-        .about(Part::Scheduler, "How long a node may take to join before it is fenced, 0 for ever"),
+        .about(Part::Scheduler, "Time that a node may take to join before it is fenced, 0 for no limit"),
     option("cluster-delay", "60s", Check::Duration)
-        .about(Part::Scheduler, "How long messages between nodes may take at most"),
+        .about(Part::Scheduler, "Maximum expected delay of messages between nodes"),
     option("load-threshold", "80%", Check::Percentage)
-        .about(Part::Controller, "Share of processor time that the cluster may cause"),
+        .about(Part::Controller, "Maximum share of CPU time that the cluster may use"),
     option("node-action-limit", "0", Check::Integer).about(
         Part::Controller,
-        "How many actions may run at a time on a node, 0 for twice its processors",
+        "Maximum number of concurrent actions per node, 0 for twice the number of CPUs",
     ),
     option("batch-limit", "0", Check::Integer).about(
         Part::Scheduler,
-        "How many actions may run at a time in the cluster, 0 to adapt to the load",
+        "Maximum number of concurrent actions in the cluster, 0 to adapt to the load",
     ),
     option("migration-limit", "-1", Check::Integer).about(
         Part::Scheduler,
-        "How many live migrations may run at a time on a node, -1 for no limit",
+        "Maximum number of concurrent live migrations per node, -1 for no limit",
     ),
     plain("cluster-ipc-limit")
-        .about(Part::Cib, "How many messages may wait for a client before it is dropped")
-        .idle("the limits for waiting messages are fixed"),
+        .about(Part::Cib, "Maximum number of messages queued for a client before it is disconnected")
+        .idle("the message queue limits are fixed"),
     option("stop-all-resources", "false", Check::Bool)
         .about(Part::Scheduler, "Whether to keep all resources stopped"),
     renamed("stop-removed-resources", "stop-orphan-resources", "true", Check::Bool)
         .about(
             Part::Scheduler,
-            "Whether to stop resources that were taken out of the configuration",
+            "Whether to stop resources that were removed from the configuration",
         )
         .advanced(),
     renamed("cancel-removed-actions", "stop-orphan-actions", "true", Check::Bool)
         .about(
             Part::Scheduler,
-            "Whether to cancel recurring actions that were taken out of the configuration",
+            "Whether to cancel recurring actions that were removed from the configuration",
         )
         .advanced(),
     option("pe-error-series-max", "-1", Check::Integer)
-        .about(Part::Scheduler, "How many plan inputs with errors to keep, -1 for all"),
+        .about(Part::Scheduler, "Number of scheduler inputs with errors to keep, -1 for all"),
     option("pe-warn-series-max", "5000", Check::Integer)
-        .about(Part::Scheduler, "How many plan inputs with warnings to keep, -1 for all"),
+        .about(Part::Scheduler, "Number of scheduler inputs with warnings to keep, -1 for all"),
     option("pe-input-series-max", "4000", Check::Integer)
-        .about(Part::Scheduler, "How many other plan inputs to keep, -1 for all"),
+        .about(Part::Scheduler, "Number of other scheduler inputs to keep, -1 for all"),
     option("node-health-strategy", "none", HEALTH)
-        .about(Part::Scheduler, "What attributes about the health of nodes lead to"),
+        .about(Part::Scheduler, "Strategy for reacting to node health attributes"),
     option("node-health-base", "0", Check::Integer)
-        .about(Part::Scheduler, "Score that every node has before its health counts"),
+        .about(Part::Scheduler, "Base health score of every node"),
     option("node-health-green", "0", Check::Integer)
-        .about(Part::Scheduler, "Score that the health \"green\" stands for"),
+        .about(Part::Scheduler, "Score for the health value \"green\""),
     option("node-health-yellow", "0", Check::Integer)
-        .about(Part::Scheduler, "Score that the health \"yellow\" stands for"),
+        .about(Part::Scheduler, "Score for the health value \"yellow\""),
     option("node-health-red", "-INFINITY", Check::Integer)
-        .about(Part::Scheduler, "Score that the health \"red\" stands for"),
+        .about(Part::Scheduler, "Score for the health value \"red\""),
     option("placement-strategy", "default", PLACEMENT)
-        .about(Part::Scheduler, "How resources are spread over nodes"),
+        .about(Part::Scheduler, "Strategy for assigning resources to nodes"),
 ];
 
 impl Check {

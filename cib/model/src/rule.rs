@@ -314,7 +314,7 @@ type Invalid = String;
 fn read_condition(reader: &Reader<'_>, node: Node<'_>) -> Result<Condition, Invalid> {
     let owned = |name: &str| node.attr(name).map(Str::from);
     if node.attr("id").is_none_or(str::is_empty) {
-        return Err("it has no id".to_owned());
+        return Err("'id' is missing".to_owned());
     }
     match node.name() {
         "expression" => read_attribute(node),
@@ -327,12 +327,12 @@ fn read_condition(reader: &Reader<'_>, node: Node<'_>) -> Result<Condition, Inva
             let interval = node.attr("interval").map(|i| parse_interval_ms(Some(i)));
             Ok(Condition::Operation(name.into(), interval))
         }
-        other => Err(format!("<{other}> is not known")),
+        other => Err(format!("unknown element <{other}>")),
     }
 }
 
 fn needed<'a>(node: Node<'a>, name: &str) -> Result<&'a str, Invalid> {
-    node.attr(name).ok_or_else(|| format!("it needs '{name}'"))
+    node.attr(name).ok_or_else(|| format!("'{name}' is missing"))
 }
 
 fn unknown(name: &str, value: &str) -> Invalid {
@@ -385,13 +385,13 @@ fn read_date(reader: &Reader<'_>, node: Node<'_>) -> Result<Condition, Invalid> 
             time.map(Some).ok_or_else(|| format!("{name}='{text}' is not a date"))
         }
     };
-    let bound = |name: &str| time(name)?.ok_or_else(|| format!("it needs '{name}'"));
+    let bound = |name: &str| time(name)?.ok_or_else(|| format!("'{name}' is missing"));
     let op = node.attr("operation").unwrap_or("in_range").to_ascii_lowercase();
     match op.as_str() {
         "in_range" => {
             let (start, mut end) = (time("start")?, time("end")?);
             if start.is_none() && end.is_none() {
-                return Err("it needs 'start' or 'end'".to_owned());
+                return Err("'start' or 'end' is required".to_owned());
             }
             if let (None, Some(duration)) = (end, node.child("duration")) {
                 let later = start.and_then(|start| add_duration(start, duration));

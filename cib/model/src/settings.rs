@@ -32,43 +32,44 @@ const ON_FAIL: Check = Check::OneOf(&[
 /// Meta-attributes of all resources.
 pub const META: &[OptionDef] = &[
     option("priority", "0", Check::Integer)
-        .about(Part::Scheduler, "Which resources to stop first when not all can run"),
+        .about(Part::Scheduler, "Priority of the resource; lower priorities are stopped first if not all \
+            resources can run"),
     option("critical", "true", Check::Bool).about(
         Part::Scheduler,
-        "Whether the resource takes others of its group or colocation with it when it cannot run",
+        "Whether other resources in its group or colocation move with the resource when it cannot run",
     ),
     option("target-role", "Started", ROLES)
         .about(Part::Scheduler, "Role in which the cluster keeps the resource"),
     option("is-managed", "true", Check::Bool)
-        .about(Part::Scheduler, "Whether the cluster may start and stop it"),
+        .about(Part::Scheduler, "Whether the cluster may start and stop the resource"),
     option("maintenance", "false", Check::Bool).about(
         Part::Scheduler,
-        "Whether the cluster leaves it alone, and does not look at it either",
+        "Whether the cluster stops managing and monitoring the resource",
     ),
     option("resource-stickiness", "", Check::Integer)
         .without_default()
-        .about(Part::Scheduler, "How strongly it stays where it is"),
+        .about(Part::Scheduler, "Score added to the resource's current node"),
     option("requires", "", REQUIRES)
         .without_default()
-        .about(Part::Scheduler, "What it requires before it starts"),
+        .about(Part::Scheduler, "Prerequisite for starting the resource"),
     option("migration-threshold", "INFINITY", Check::Count)
-        .about(Part::Scheduler, "After how many failures a node is avoided"),
+        .about(Part::Scheduler, "Number of failures after which the resource is banned from a node"),
     option("failure-timeout", "0", Check::Duration)
-        .about(Part::Scheduler, "After what time failures are forgotten, 0 for never"),
+        .about(Part::Scheduler, "Time after which failures expire, 0 for never"),
     option(
         "multiple-active",
         "stop_start",
         Check::OneOf(&["block", "stop_only", "stop_start", "stop_unexpected"]),
     )
-    .about(Part::Scheduler, "What to do when it is found active on several nodes"),
+    .about(Part::Scheduler, "Recovery policy if the resource is active on several nodes"),
     option("allow-migrate", "", Check::Bool)
         .without_default()
-        .about(Part::Scheduler, "Whether it is moved live where that is possible"),
+        .about(Part::Scheduler, "Whether to use live migration where possible"),
     option("allow-unhealthy-nodes", "false", Check::Bool)
-        .about(Part::Scheduler, "Whether it may stay on an unhealthy node"),
+        .about(Part::Scheduler, "Whether the resource may stay on an unhealthy node"),
     option("disruption-min-running", "0", Check::Count).about(
         Part::Scheduler,
-        "How many instances a planned change has to leave running, unless it is forced",
+        "Minimum number of instances that a planned change must leave running, unless it is forced",
     ),
     plain("container-attribute-target").about(
         Part::Scheduler,
@@ -78,7 +79,7 @@ pub const META: &[OptionDef] = &[
     plain("remote-addr").about(Part::Scheduler, "Address of the guest node"),
     option("remote-port", "3121", Check::Integer).about(Part::Scheduler, "Port of the guest node"),
     option("remote-connect-timeout", "60s", Check::PlainDuration)
-        .about(Part::Scheduler, "How long connecting to the guest node may take"),
+        .about(Part::Scheduler, "Timeout for connecting to the guest node"),
     option("remote-allow-migrate", "false", Check::Bool).about(
         Part::Scheduler,
         "Whether the connection to the guest node can move without being closed",
@@ -89,16 +90,16 @@ pub const META: &[OptionDef] = &[
 pub const CLONE_META: &[OptionDef] = &[
     option("clone-max", "", Check::Count)
         .without_default()
-        .about(Part::Scheduler, "How many instances run; one for each node if unset"),
+        .about(Part::Scheduler, "Number of instances; one per node if unset"),
     option("clone-node-max", "1", Check::Count)
-        .about(Part::Scheduler, "How many instances may run on one node"),
+        .about(Part::Scheduler, "Maximum number of instances per node"),
     option("clone-min", "0", Check::Count).about(
         Part::Scheduler,
-        "How many instances have to run before what is ordered after the clone may start",
+        "Minimum number of running instances before resources ordered after the clone may start",
     ),
     option("notify", "false", Check::Bool).about(
         Part::Scheduler,
-        "Whether the instances are told before and after one of them starts or stops",
+        "Whether the instances are notified before and after one of them starts or stops",
     ),
     option("globally-unique", "false", Check::Bool)
         .about(Part::Scheduler, "Whether the instances differ from each other"),
@@ -108,51 +109,51 @@ pub const CLONE_META: &[OptionDef] = &[
     ),
     option("ordered", "", Check::Bool).without_default().about(
         Part::Scheduler,
-        "Whether members or instances start one after the other; if unset, those of a group do, \
-         and those of a clone do not",
+        "Whether members or instances start sequentially; the default is true for groups and false for \
+         clones",
     ),
     option("promotable", "false", Check::Bool)
         .about(Part::Scheduler, "Whether instances may be promoted"),
     renamed("promoted-max", "master-max", "1", Check::Count)
-        .about(Part::Scheduler, "How many instances may be promoted"),
+        .about(Part::Scheduler, "Maximum number of promoted instances"),
     renamed("promoted-node-max", "master-node-max", "1", Check::Count)
-        .about(Part::Scheduler, "How many instances may be promoted on one node"),
+        .about(Part::Scheduler, "Maximum number of promoted instances per node"),
     option("collocated", "true", Check::Bool)
         .about(Part::Scheduler, "Whether the members of a group run on the same node"),
     plain("provides").about(
         Part::Scheduler,
-        "Says of a fence device that nodes need it before they start anything: unfencing",
+        "Set to unfencing on a fence device that must unfence nodes before they start resources",
     ),
 ];
 
 /// Attributes and meta-attributes of operations.
 pub const OPERATION: &[OptionDef] = &[
     option("interval", "0", Check::Duration)
-        .about(Part::Scheduler, "After what time the operation is repeated, 0 for not at all"),
+        .about(Part::Scheduler, "Interval at which the operation recurs, 0 for a one-time operation"),
     option("timeout", "20s", Check::PlainDuration)
-        .about(Part::Executor, "How long the operation may take before it is ended"),
+        .about(Part::Executor, "Timeout after which the operation is terminated"),
     option("enabled", "true", Check::Bool)
-        .about(Part::Scheduler, "Whether the operation is carried out"),
+        .about(Part::Scheduler, "Whether the operation is enabled"),
     option("role", "", ROLES)
         .without_default()
-        .about(Part::Scheduler, "Only repeat it while the resource is in this role"),
+        .about(Part::Scheduler, "Role that the resource must have for the operation to recur"),
     option("on-fail", "", ON_FAIL)
         .without_default()
-        .about(Part::Scheduler, "What to do when the operation fails"),
+        .about(Part::Scheduler, "Action to take when the operation fails"),
     option("start-delay", "0", Check::PlainDuration)
-        .about(Part::Executor, "How long to wait before it is carried out for the first time")
+        .about(Part::Executor, "Delay before the operation first runs")
         .advanced(),
     option("interval-origin", "", Check::Date)
         .without_default()
-        .about(Part::Scheduler, "The time from which intervals are counted")
+        .about(Part::Scheduler, "Reference time from which intervals are calculated")
         .advanced(),
     option("record-pending", "true", Check::Bool)
-        .about(Part::Controller, "Whether operations are visible while they are under way")
+        .about(Part::Controller, "Whether in-flight operations are shown as pending")
         .advanced()
-        .idle("operations under way are always visible"),
+        .idle("in-flight operations are always shown"),
     option("OCF_CHECK_LEVEL", "0", Check::Integer).about(
         Part::Executor,
-        "How thoroughly a monitor checks: the agent's description names the levels",
+        "Depth of a monitor's check; the agent's description lists the levels",
     ),
 ];
 
@@ -161,13 +162,13 @@ macro_rules! device_action {
     ($action:literal, $what:literal) => {
         [
             option(concat!("pcmk_", $action, "_action"), $action, Check::Any)
-                .about(Part::Fencer, concat!("What the agent calls ", $what))
+                .about(Part::Fencer, concat!("Agent action to use for ", $what))
                 .advanced(),
             option(concat!("pcmk_", $action, "_timeout"), "60s", Check::PlainDuration)
-                .about(Part::Fencer, concat!("How long ", $what, " may take"))
+                .about(Part::Fencer, concat!("Maximum time that ", $what, " may take"))
                 .advanced(),
             option(concat!("pcmk_", $action, "_retries"), "2", Check::Integer)
-                .about(Part::Fencer, concat!("How often ", $what, " is tried at most"))
+                .about(Part::Fencer, concat!("Maximum number of times that ", $what, " is attempted"))
                 .advanced(),
         ]
     };
@@ -176,30 +177,30 @@ macro_rules! device_action {
 /// Fence device parameters that the cluster interprets instead of the agent.
 pub const FENCE_DEVICE: &[OptionDef] = &[
     plain("pcmk_host_argument")
-        .about(Part::Fencer, "The parameter of the agent that gets the name of the node to fence")
+        .about(Part::Fencer, "Agent parameter that receives the name of the node to fence")
         .advanced(),
     plain("pcmk_host_map").about(
         Part::Fencer,
-        "What the device calls nodes: node:plug pairs with semicolons between them",
+        "Mapping of node names to device plugs: semicolon-separated node:plug pairs",
     ),
     plain("pcmk_host_list").about(Part::Fencer, "Nodes that the device can fence"),
     option("pcmk_host_check", "", Check::OneOf(&["dynamic-list", "static-list", "status", "none"]))
         .without_default()
-        .about(Part::Fencer, "How the cluster finds out which nodes the device can fence"),
+        .about(Part::Fencer, "Method for determining which nodes the device can fence"),
     option("pcmk_delay_max", "0s", Check::PlainDuration)
-        .about(Part::Fencer, "Random delay before fencing: at most this"),
+        .about(Part::Fencer, "Maximum random delay before fencing"),
     option("pcmk_delay_base", "0s", Check::Delays)
-        .about(Part::Fencer, "Fixed delay before fencing, also by node: node:delay pairs"),
+        .about(Part::Fencer, "Fixed delay before fencing, optionally per node as node:delay pairs"),
     option("pcmk_action_limit", "1", Check::Integer)
-        .about(Part::Fencer, "How many actions the device takes at a time, -1 for any number"),
+        .about(Part::Fencer, "Maximum number of concurrent actions on the device, -1 for no limit"),
     option("priority", "0", Check::Integer)
         .about(Part::Fencer, "Devices with a higher priority are tried first"),
     plain("stonith-timeout")
-        .about(Part::Fencer, "How long the device's actions may take")
+        .about(Part::Fencer, "Timeout for the device's actions")
         .advanced()
         .idle("use pcmk_reboot_timeout and pcmk_off_timeout"),
     plain("provides")
-        .about(Part::Fencer, "Whether nodes need the device before they start anything")
+        .about(Part::Fencer, "Whether the device must unfence nodes before they start resources")
         .advanced()
         .idle("set it as a meta-attribute"),
     REBOOT[0],
@@ -223,23 +224,23 @@ pub const FENCE_DEVICE: &[OptionDef] = &[
 ];
 
 const REBOOT: [OptionDef; 3] = device_action!("reboot", "rebooting");
-const OFF: [OptionDef; 3] = device_action!("off", "switching off");
-const ON: [OptionDef; 3] = device_action!("on", "switching on");
+const OFF: [OptionDef; 3] = device_action!("off", "powering off");
+const ON: [OptionDef; 3] = device_action!("on", "powering on");
 const LIST: [OptionDef; 3] = device_action!("list", "listing the nodes");
 const MONITOR: [OptionDef; 3] = device_action!("monitor", "checking the device");
-const STATUS: [OptionDef; 3] = device_action!("status", "asking for the state of a node");
+const STATUS: [OptionDef; 3] = device_action!("status", "querying the state of a node");
 
 /// Meta-attributes of alerts and their recipients.
 pub const ALERT_META: &[OptionDef] = &[
     option("enabled", "true", Check::Bool)
         .about(Part::Controller, "Whether the alert agent is called"),
     option("timeout", "30s", Check::Duration)
-        .about(Part::Controller, "How long the alert agent may take before it is ended"),
+        .about(Part::Controller, "Timeout after which the alert agent is terminated"),
     option("timestamp-format", "%H:%M:%S.%06N", Check::Any)
-        .about(Part::Controller, "The format of times for the alert agent, as for date(1)"),
+        .about(Part::Controller, "Format of timestamps passed to the alert agent, as for date(1)"),
     option("urgent-only", "false", Check::Bool).about(
         Part::Controller,
-        "Whether the alert agent is only called for what the cluster cannot repair on its own",
+        "Whether the alert agent is called only for problems that the cluster cannot repair automatically",
     ),
 ];
 
@@ -247,7 +248,7 @@ pub const ALERT_META: &[OptionDef] = &[
 pub const CIB: &[OptionDef] = &[
     plain("validate-with").about(Part::Cib, "The schema of the configuration"),
     option("admin_epoch", "0", Check::Integer)
-        .about(Part::Cib, "Of two CIBs, the one in which this is higher is newer"),
+        .about(Part::Cib, "Most significant part of the CIB version; the CIB with the higher value is newer"),
     option("remote-tls-port", "0", Check::Integer)
         .about(Part::Cib, "Port for encrypted access to the CIB from other hosts; 0 for none"),
     option("remote-clear-port", "0", Check::Integer)
@@ -262,8 +263,8 @@ pub const IDLE_ATTRIBUTES: &[(&str, &str)] = &[
     ("first-instance", "a constraint applies to all instances of a clone"),
     ("then-instance", "a constraint applies to all instances of a clone"),
     ("score-attribute-mangle", "only score-attribute is read"),
-    ("moon", "phases of the moon are not looked at"),
-    ("yearsdays", "days of the year are called yeardays"),
+    ("moon", "moon phases are not supported"),
+    ("yearsdays", "use yeardays for days of the year"),
 ];
 
 /// Options that tools write as markers and that need no reader.
@@ -443,7 +444,7 @@ fn idle(def: &OptionDef, name: &str, value: &str, whose: &str) -> Option<(String
         return Some((sentence(name, whose, why), false));
     }
     let wanted = def.objection(value)?;
-    let why = format!("it has to be {wanted}");
+    let why = format!("it must be {wanted}");
     Some((sentence(&format!("{name}={value}"), whose, &why), true))
 }
 

@@ -254,7 +254,7 @@ impl<'a> Check<'a> {
                 Some(p) => format!("line {}", p.line),
                 None => cib_xml::path_of(first),
             };
-            self.say(node, format!("id {id:?} is used already, see {place}"));
+            self.say(node, format!("id {id:?} is already in use, see {place}"));
         }
     }
 
@@ -338,7 +338,7 @@ impl<'a> Check<'a> {
             Type::Names => {
                 let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
                 let name = |n: &str| !n.is_empty() && n.bytes().all(allowed);
-                if value.split(',').all(name) { None } else { word("ids with commas between them") }
+                if value.split(',').all(name) { None } else { word("a comma-separated list of ids") }
             }
             Type::Words(words) if words.contains(&trimmed) => None,
             Type::Words(words) => {
@@ -443,13 +443,13 @@ impl<'a> Check<'a> {
         let operation = node.attr("operation").unwrap_or_default();
         let wrong = match operation {
             "in_range" if !start && !end => Some("needs start or end"),
-            "in_range" if spec => Some("has no date_spec"),
+            "in_range" if spec => Some("does not allow a date_spec"),
             "gt" if !start => Some("needs start"),
-            "gt" if end || duration || spec => Some("has nothing but start"),
+            "gt" if end || duration || spec => Some("allows only start"),
             "lt" if !end => Some("needs end"),
-            "lt" if start || duration || spec => Some("has nothing but end"),
+            "lt" if start || duration || spec => Some("allows only end"),
             "date_spec" if !spec => Some("needs a date_spec"),
-            "date_spec" if start || end || duration => Some("has nothing but a date_spec"),
+            "date_spec" if start || end || duration => Some("allows only a date_spec"),
             _ => None,
         };
         if let Some(wrong) = wrong {

@@ -187,8 +187,8 @@ impl Rules {
             Some(error) => StoreError::new(
                 ErrorKind::Denied,
                 format!(
-                    "everything is denied because the XPath expression of a \"deny\" permission \
-                     cannot be evaluated ({error}); an administrator has to correct it"
+                    "all access is denied because the XPath expression of a \"deny\" permission cannot be \
+                     evaluated ({error}); an administrator must correct it"
                 ),
             ),
         }
@@ -481,7 +481,7 @@ impl Guard {
         };
         let after = self.rules.marks(doc);
         let denied = |what: &str, path: &str, known: bool| {
-            let path = if known { path } else { "something that you may not read" };
+            let path = if known { path } else { "an element that you are not permitted to read" };
             Err(StoreError::new(ErrorKind::Denied, format!("no permission to {what} {path}")))
         };
         for change in changes.root().children_named("change") {
@@ -515,7 +515,7 @@ impl Guard {
                     if !new.is_some_and(|new| may_create(new, &after)) {
                         let before = patch::find_path(&self.before, path);
                         return denied(
-                            "create something in",
+                            "create an element in",
                             path,
                             before.is_none_or(|id| self.sees(id)),
                         );

@@ -241,7 +241,7 @@ fn touches_only_what_is_seen(doc: &Doc, patch: &Doc, limits: &Limits) -> bool {
 /// The element of a section in `doc`, whose root may be the section itself instead of `cib`.
 fn section(doc: &Doc, name: &str) -> Run<Option<NodeId>> {
     let Some(path) = section_path(name) else {
-        return Err(StoreError::new(ErrorKind::Invalid, format!("there is no section {name}")));
+        return Err(StoreError::new(ErrorKind::Invalid, format!("section {name} does not exist")));
     };
     let mut at = Some(doc.root()).filter(|r| r.name() == "cib");
     for part in path.split('/').skip(2) {
@@ -290,7 +290,7 @@ fn create(doc: &mut Doc, target: &Target, input: &Doc, limits: &Limits) -> Run<(
     }
     let name = section_name(target).unwrap_or("cib");
     let Some(parent) = section(doc, name)? else {
-        return Err(StoreError::new(ErrorKind::Invalid, format!("there is no {name} yet")));
+        return Err(StoreError::new(ErrorKind::Invalid, format!("{name} does not exist yet")));
     };
     let add = |doc: &mut Doc, new: Node<'_>| -> Run<()> {
         if new.is_element() && child_like(doc.node(parent), new, limits)?.is_some() {
@@ -388,7 +388,7 @@ fn new_section(doc: &mut Doc, name: &str) -> Run<NodeId> {
     };
     match parent {
         Some(parent) => Ok(doc.append_element(parent, name)),
-        None => Err(StoreError::new(ErrorKind::Invalid, format!("no place for {name}"))),
+        None => Err(StoreError::new(ErrorKind::Invalid, format!("no parent element for {name}"))),
     }
 }
 
@@ -485,7 +485,7 @@ fn delete(doc: &mut Doc, target: &Target, xml: Option<&str>, limits: &Limits) ->
         };
     }
     let Some(xml) = xml else {
-        return Err(StoreError::new(ErrorKind::Invalid, "nothing says what to delete"));
+        return Err(StoreError::new(ErrorKind::Invalid, "no element to delete was specified"));
     };
     let input = input(xml)?;
     let search = relevant(target, &input)?;
@@ -509,7 +509,7 @@ fn delete(doc: &mut Doc, target: &Target, xml: Option<&str>, limits: &Limits) ->
 
 fn delete_one(doc: &mut Doc, id: NodeId) -> Run<()> {
     if id == doc.root_id() {
-        return Err(StoreError::new(ErrorKind::Invalid, "the whole CIB is not to be deleted"));
+        return Err(StoreError::new(ErrorKind::Invalid, "cannot delete the entire CIB"));
     }
     doc.detach(id);
     Ok(())

@@ -111,7 +111,7 @@ impl ErrorKind {
             ErrorKind::Corrupt => "Local copy of the CIB is corrupt",
             ErrorKind::Busy => "Resource temporarily unavailable",
             ErrorKind::NotConnected => "Transport endpoint is not connected",
-            ErrorKind::Overtaken => "The membership changed meanwhile",
+            ErrorKind::Overtaken => "The membership changed during the request",
             ErrorKind::TimedOut => "Timer expired",
             ErrorKind::TooLarge => "Request too large",
         }

@@ -60,8 +60,8 @@ use crate::operation::{Operation, Who};
 use crate::version::{Standing, Term, Version};
 
 /// Error for configuration changes in an [outnumbered](View::outnumbered) partition.
-pub const OUTNUMBERED: &str = "Systole runs on too few nodes, and the others could go on without \
-                               this change; start it on a majority with 'systole cluster start'";
+pub const OUTNUMBERED: &str = "Systole runs on too few nodes, so the other nodes could continue without \
+    this change; start it on a majority with 'systole cluster start'";
 /// Maximum unanswered writes in flight per node; further ones are queued.
 const WINDOW: u64 = 256;
 /// Maximum queued requests per node.
@@ -505,7 +505,7 @@ impl Store {
 
     fn on_request(&mut self, id: u64, who: Who, op: Operation, force: bool, now_seconds: i64) {
         if op.is_query() {
-            let reason = "a query changes nothing: it is answered from a snapshot";
+            let reason = "queries are read-only and are answered from a snapshot";
             return self.reply(id, Err(StoreError::new(ErrorKind::Invalid, reason)));
         }
         if self.pending.len() >= REQUESTS_MAX {

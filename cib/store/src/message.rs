@@ -150,7 +150,7 @@ pub enum Message {
 
 /// The bytes are not a valid message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a message of the CIB store: {0}")]
+#[error("invalid CIB store message: {0}")]
 pub struct BadMessage(String);
 
 impl Message {

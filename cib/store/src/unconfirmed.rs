@@ -68,8 +68,8 @@ pub fn change(before: &Doc, after: &Doc, until: &str) -> Result<Operation, Strin
     let size = change.len() + back.len();
     if size > SIZE_MAX {
         return Err(format!(
-            "the change is too large to wait for its confirmation: it takes {size} bytes, and {SIZE_MAX} are \
-             the most; make several smaller changes"
+            "the change is too large to be held for confirmation: {size} bytes exceeds the limit of \
+             {SIZE_MAX}; split it into smaller changes"
         ));
     }
     let mut holder = Doc::new("cluster_property_set");
@@ -104,7 +104,7 @@ pub fn leave_out(patchset: &mut Doc) {
 pub fn taken_back(cib: &Doc) -> Result<Operation, String> {
     let read = |name: &str| Doc::parse(value(holder(cib)?, name)?).ok();
     let (Some(change), Some(back)) = (read(CHANGE), read(BACK)) else {
-        return Err(format!("a later change has damaged the options '{BLOCK}', which say how"));
+        return Err(format!("a later change damaged the rollback data in the options '{BLOCK}'"));
     };
     let undone = patch::undo(cib, &change, &back).or_else(|overlap| {
         // The change may already have been reverted.

@@ -39,7 +39,7 @@ pub struct Splice {
 
 /// An edit does not apply to the document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the document has no place {0:?}, or what is to be added there is not XML")]
+#[error("position {0:?} does not exist in the document, or the content to add there is not XML")]
 pub struct Misfit(Vec<u32>);
 
 /// The edits made to `doc` between [`Doc::begin`] and the [`Doc::commit`] that returned `journal`. Root

@@ -32,7 +32,7 @@ pub enum PatchError {
     OldData,
     /// The document is older, lacks an element that is to be changed, or the result has another
     /// digest.
-    #[error("the patchset does not fit the CIB: {0}")]
+    #[error("the patchset does not apply to the CIB: {0}")]
     Failed(String),
     /// This is not a patchset of format 2.
     #[error("not a patchset of format 2: {0}")]

@@ -132,7 +132,7 @@ fn parse_into(doc: &mut Doc, source: &str) -> Result<(), Failure> {
                         }
                     }
                     Event::DocType(_) => {
-                        return Err(fail("a document type is not accepted".into()));
+                        return Err(fail("document type declarations are not allowed".into()));
                     }
                     Event::Eof => break,
                     _ => {}

@@ -34,8 +34,8 @@ pub enum XPathError {
     NotNodes(&'static str),
     /// The evaluation exceeds the budget, which is given here.
     #[error(
-        "the XPath expression takes too long: more than {0} nodes would have to be visited; name \
-         elements by their path or id instead of searching within a search"
+        "the XPath expression is too expensive: it would visit more than {0} nodes; select elements by \
+         path or id instead of nesting searches"
     )]
     TooLong(u64),
 }

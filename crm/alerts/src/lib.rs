@@ -257,7 +257,7 @@ impl Alerts {
         let id = id.clone();
         let path = recipient.calling.take().map(|(_, path)| path).unwrap_or_default();
         if let Err(reason) = result {
-            let text = format!("the alert agent {path} has failed for {id}: {reason}");
+            let text = format!("alert agent {path} failed for {id}: {reason}");
             self.effects.push_back(Effect::Warning(text));
         }
         self.next(&id);
@@ -275,7 +275,7 @@ impl Alerts {
         let Some(call) = recipient.waiting.pop_front() else {
             if recipient.missed > 0 {
                 let text = format!(
-                    "the alert agent of {id} is too slow: it was not called for {} events",
+                    "the alert agent of {id} is too slow: {} events were dropped",
                     recipient.missed
                 );
                 self.effects.push_back(Effect::Warning(text));
@@ -412,7 +412,7 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
 
 fn trouble_details(trouble: &Trouble, over: bool) -> Vec<(&'static str, String)> {
     let (id, begun, ended) = match trouble {
-        Trouble::NotFenced(node) => (node, "lost without being fenced", "fenced, or back"),
+        Trouble::NotFenced(node) => (node, "lost without being fenced", "fenced or rejoined"),
         Trouble::Blocked(id) => (id, "blocked by a failure", "no longer blocked by a failure"),
         Trouble::GivenUp(id) => (id, "stopped by failures", "no longer stopped by failures"),
         Trouble::NotPromoted(id) => {

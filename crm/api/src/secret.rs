@@ -27,16 +27,16 @@ impl Secret {
     pub fn new(value: impl Into<String>) -> Result<Secret, String> {
         let value = value.into();
         if value.is_empty() || value.trim_end() != value {
-            return Err("a secret is not empty and does not end with white space".to_owned());
+            return Err("a secret must not be empty or end with whitespace".to_owned());
         }
         if value.len() > VALUE_MAX {
-            return Err(format!("a secret has at most {VALUE_MAX} bytes"));
+            return Err(format!("a secret must not exceed {VALUE_MAX} bytes"));
         }
         if value.chars().any(char::is_control) {
-            return Err("a secret has no line breaks or other control characters".to_owned());
+            return Err("a secret must not contain line breaks or other control characters".to_owned());
         }
         if value == MARK {
-            return Err(format!("{MARK} marks a secret and cannot be one"));
+            return Err(format!("{MARK} is the placeholder for secrets and cannot be used as a value"));
         }
         Ok(Secret(value))
     }
@@ -48,7 +48,7 @@ impl Secret {
     pub fn open(value: &str, sign: &str) -> Result<Secret, String> {
         let value = value.trim_end();
         if cib_xml::digest::md5_hex(value.as_bytes()) != sign.trim() {
-            return Err("its digest is another one: it was changed past 'cibsecret'".to_owned());
+            return Err("digest mismatch: the secret was modified without 'cibsecret'".to_owned());
         }
         Secret::new(value)
     }
@@ -87,11 +87,11 @@ impl Place {
         for name in [resource, parameter] {
             let plain = name.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c));
             if name.is_empty() || name.starts_with('.') || !plain {
-                return Err(format!("'{name}' cannot be the name of a secret"));
+                return Err(format!("'{name}' is not a valid name for a secret"));
             }
         }
         if parameter.ends_with(".sign") {
-            return Err(format!("'{parameter}' is the name of a digest's file"));
+            return Err(format!("'{parameter}' is reserved as the name of a digest file"));
         }
         Ok(Place { resource: resource.to_owned(), parameter: parameter.to_owned() })
     }

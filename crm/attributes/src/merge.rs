@@ -113,9 +113,8 @@ impl Attributes {
         let silent: Vec<&str> =
             self.members.iter().filter(|m| !told.contains_key(*m)).map(String::as_str).collect();
         let text = format!(
-            "no node attributes have come from {}, and there have been too many changes to wait any \
-             longer: the members may have different values until the membership changes; restart the \
-             daemon there",
+            "no node attributes were received from {}, and too many changes are queued to keep waiting: \
+             members may have different values until the membership changes; restart the daemon there",
             silent.join(", ")
         );
         self.merge = None;
@@ -157,9 +156,9 @@ impl Attributes {
         let differs = told.iter().filter(|(node, values)| expected.get(*node) != Some(values));
         let nodes: Vec<&str> = differs.map(|(node, _)| node.as_str()).collect();
         let text = format!(
-            "the node attributes of {} are not the same here as on that node, though both have seen \
-             the same changes: that node's values are used; this is a defect, please report it with \
-             the logs of all members",
+            "the local copy of the node attributes of {} differs from that node's, although both applied \
+             the same changes: using that node's values; this is a bug, please report it with the logs of \
+             all members",
             nodes.join(", ")
         );
         self.effects.push_back(Effect::Error(text));

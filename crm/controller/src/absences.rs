@@ -136,7 +136,7 @@ impl Absences {
             self.is_new = true;
             let waited = at_ms.saturating_sub(story.since_ms);
             let text = format!(
-                "{} has not returned within {}.{} s: the cluster continues without it",
+                "{} did not return within {}.{} s: the cluster continues without it",
                 story.node,
                 waited / 1000,
                 waited % 1000 / 100

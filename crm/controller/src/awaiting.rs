@@ -43,8 +43,8 @@ impl Awaiting {
             let left = until.since(now);
             if is_new {
                 let text = format!(
-                    "missing: {}; resources stay where they are for up to {:.1} s, or until a fence \
-                     device says that its node is off",
+                    "missing: {}; recovery is delayed for up to {:.1} s, or until a fence device reports \
+                     that its node is off",
                     names.join(", "),
                     left.as_secs_f64()
                 );

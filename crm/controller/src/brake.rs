@@ -81,18 +81,18 @@ impl Brake {
         let what = if of_resource >= limit {
             format!("{of_resource} nodes were fenced because {resource} failed there")
         } else if of_node >= limit {
-            format!("{target} was fenced {of_node} times because of failures of resources")
+            format!("{target} was fenced {of_node} times because of resource failures")
         } else if recent().count() >= limit.saturating_mul(2).max(nodes) {
             let all = recent().count();
-            format!("{all} nodes were fenced because of failures of resources")
+            format!("{all} nodes were fenced because of resource failures")
         } else {
             return Verdict::Fence;
         };
         self.held.insert(held);
         let minutes = options.fence_limit_interval_ms / 60_000;
         Verdict::Hold(format!(
-            "{target} is not fenced for it, as {what} within {minutes} min (fence-limit={limit}): \
-             repair {resource}, then 'systole resource cleanup {resource}'"
+            "{target} is not fenced for this failure, as {what} within {minutes} min \
+             (fence-limit={limit}): repair {resource}, then run 'systole resource cleanup {resource}'"
         ))
     }
 

@@ -213,7 +213,7 @@ impl Dc {
             Input::RemoteLost { node } => {
                 self.pending.unanswered(&node);
                 self.lose_track();
-                self.want("the connection to a remote node is lost");
+                self.want("the connection to a remote node was lost");
             }
             // The cause may be a probe result from a remote node, and more may follow.
             Input::Replan(reason) if self.connecting.timer().is_some() => {
@@ -223,7 +223,7 @@ impl Dc {
             Input::GivenUp(node, reason) => {
                 let name = cluster.name(node);
                 self.absences.given_up(now, cluster, name, reason);
-                self.log(Level::Notice, format!("nobody waits for {name} any longer: {reason}"));
+                self.log(Level::Notice, format!("declared {name} lost: {reason}"));
             }
             Input::Absences(told) => {
                 self.effects.extend(self.absences.take_over(now, cluster, told));
@@ -249,7 +249,7 @@ impl Dc {
         if self.recheck_at <= now {
             self.recheck_at = NEVER;
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want("it is time to check again");
+            self.want("the recheck timer expired");
         }
         self.expire(now, cluster);
         self.drop_stale_notifications();
@@ -362,7 +362,7 @@ impl Dc {
             let missing = cluster.setup.nodes.iter().filter(|(id, _)| !cluster.is_member(**id));
             let missing: Vec<&str> = missing.map(|(_, name)| name.as_str()).collect();
             let text = format!(
-                "waiting for {} before anything is started, for at most {} s (dc-deadtime)",
+                "waiting for {} before starting resources, for at most {} s (dc-deadtime)",
                 missing.join(", "),
                 deadtime.as_secs()
             );
@@ -436,7 +436,7 @@ impl Dc {
                 None => format!("{} (through {})", what.node, cluster.name(to)),
             };
             let reason =
-                format!("node {node} did not answer for {} of {}", what.action, what.resource);
+                format!("node {node} did not report a result for {} of {}", what.action, what.resource);
             self.log(Level::Error, reason.clone());
             if let (Some(id), Some(execution)) = (action, &mut self.execution) {
                 execution.fail(id, &reason);
@@ -558,10 +558,10 @@ impl Dc {
             if &*action.operation == "notify" {
                 // Treat this like a failed notify action, which neither blocks nor aborts anything. An
                 // instance that misses a promotion is notified once it is probed.
-                self.log(Level::Notice, format!("{} is skipped: {lacks}", action.key));
+                self.log(Level::Notice, format!("skipping {}: {lacks}", action.key));
                 return self.completed(action.id);
             }
-            let reason = format!("{} cannot be carried out: {lacks}", action.key);
+            let reason = format!("{} cannot be executed: {lacks}", action.key);
             self.log(Level::Error, reason.clone());
             if let Some(execution) = &mut self.execution {
                 execution.fail(action.id, &reason);
@@ -698,7 +698,7 @@ impl Dc {
         let pending = self.pending.end(&operation.tag);
         let is_unplanned_probe = pending.is_none() && is_probe(operation);
         if is_unplanned_probe && self.connecting.found(node, &operation.resource) {
-            return self.share_plan(now, &format!("{what} has ended"));
+            return self.share_plan(now, &format!("{what} finished"));
         }
         let delayed = pending.as_ref().is_some_and(|pending| pending.what.is_delayed());
         if delayed && outcome.status == Status::Cancelled {
@@ -722,10 +722,10 @@ impl Dc {
             (Some(None), _) if delayed => {}
             // A notification changes nothing that a plan is based on.
             _ if operation.action == "notify" => {}
-            (Some(_), _) => self.want(&format!("{what} has ended")),
+            (Some(_), _) => self.want(&format!("{what} finished")),
             // The result was not requested (a restarted daemon probes the resources that it left running), so
             // a plan in progress does not include it.
-            (None, _) if operation.interval_ms == 0 => self.want(&format!("{what} has ended")),
+            (None, _) if operation.interval_ms == 0 => self.want(&format!("{what} finished")),
             (None, _) => {}
         }
         if !good {
@@ -759,7 +759,7 @@ impl Dc {
         let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());
         let tag = Tag { action, transition: 0, target_rc: 0, uuid }.to_string();
         self.pending.learn(now, to, Underway::reprobe(tag.clone(), node, &resource), deadline);
-        self.want(&format!("{resource} may have been migrated to {node} unnoticed"));
+        self.want(&format!("{resource} may have been migrated to {node} without a recorded result"));
         let resource = Some(resource);
         self.broadcast(Message::Forget { to, remote: None, resource, tag: Some(tag) });
     }
@@ -767,7 +767,7 @@ impl Dc {
     fn acknowledged(&mut self, tag: &str) {
         match (self.pending.end(tag).map(|f| f.action), &mut self.execution) {
             (Some(Some(id)), Some(execution)) => execution.complete(id),
-            (Some(_), _) => self.want("an order from outside the current plan was carried out"),
+            (Some(_), _) => self.want("an action outside the current transition completed"),
             (None, _) => {}
         }
     }
@@ -794,7 +794,7 @@ impl Dc {
         self.keep_post_notifications();
         let Some(execution) = self.execution.take() else { return };
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
-            self.want("recurring monitors were ended");
+            self.want("recurring monitors were cancelled");
         }
         if execution.aborted.is_none() {
             self.note_end(cluster, &execution);
@@ -804,14 +804,14 @@ impl Dc {
         self.log(Level::Notice, execution.summary());
         if !stuck.is_empty() {
             let text = format!(
-                "transition {number} is incomplete: {}; a new plan follows when something changes, \
-                 for example when a node or a link returns",
+                "transition {number} is incomplete: {}; the scheduler will run again after the next \
+                 change, for example when a node or a link returns",
                 stuck.join("; ")
             );
             self.log(Level::Warning, text);
         }
         if let Some(reason) = &execution.aborted {
-            self.log(Level::Info, format!("transition {number} ends early: {reason}"));
+            self.log(Level::Info, format!("transition {number} aborted: {reason}"));
         }
         self.effects.push_back(Effect::Note(Note::Ended {
             id: TransitionId { number, dc: self.uuid.clone() },

@@ -149,7 +149,7 @@ impl Controller {
         if self.leaving.is_some_and(|deadline| deadline <= now) {
             self.log(
                 Level::Error,
-                "resources did not stop within shutdown-escalation: leaving anyway",
+                "resources did not stop within shutdown-escalation: leaving the cluster anyway",
             );
             self.leaving = Some(NEVER);
             self.effects.push_back(Effect::LeaveAnyway);
@@ -310,7 +310,7 @@ impl Controller {
         self.migrations.joined(&newcomers);
         for (node, missed) in returned {
             let name = self.cluster.name(node);
-            let text = format!("{name} is back after {:.1} s", missed.as_secs_f64());
+            let text = format!("{name} rejoined after {:.1} s", missed.as_secs_f64());
             self.log(Level::Notice, text);
         }
         for node in &lost {
@@ -340,7 +340,7 @@ impl Controller {
         }
         let cluster = &self.cluster;
         let (late, what): (Vec<NodeId>, &str) = match elected {
-            false => (cluster.silent().collect(), "greeted"),
+            false => (cluster.silent().collect(), "sent its join message"),
             true => (cluster.unpublished().collect(), "published its history"),
         };
         if late.is_empty() {
@@ -353,8 +353,8 @@ impl Controller {
         // Only one of the joined members reports: the DC, if there is one.
         let speaks = elected || cluster.hellos.keys().next() == Some(&self.local());
         let text = format!(
-            "nothing is planned or recovered: {names} has not {what} in {seconds} s, and has to \
-             leave the cluster after {} s",
+            "scheduling and recovery are blocked: {names} has not {what} in {seconds} s, and will be \
+             evicted after {} s",
             limit.as_secs()
         );
         self.log(Level::Warning, text);
@@ -379,12 +379,12 @@ impl Controller {
             return;
         }
         if node == self.local() {
-            let text = format!("this node takes too long to join the others: {reason}");
+            let text = format!("this node timed out joining the cluster: {reason}");
             self.effects.push_back(Effect::Fail(text));
             return;
         }
         let name = self.cluster.name(node);
-        let text = format!("{name} has to leave the cluster: {reason}");
+        let text = format!("evicting {name} from the cluster: {reason}");
         self.log(Level::Error, text);
         self.cluster.expel(node, since_s);
     }
@@ -625,7 +625,7 @@ impl Controller {
         let is_taken = |name: &String| name.eq_ignore_ascii_case(&operation.resource);
         let input = if connects && self.cluster.setup.nodes.values().any(is_taken) {
             let reason = format!(
-                "a cluster node is called {} as well: give the remote node another name",
+                "a cluster node is also named {}: rename the remote node",
                 operation.resource
             );
             crm_executor::Input::Fail { operation, reason }
@@ -712,7 +712,7 @@ impl Controller {
             if let Some(dc) = self.role.change(Event::OtherElected(elected)) {
                 self.plans = dc.plans;
                 let name = self.cluster.name(elected);
-                self.log(Level::Notice, format!("this node hands the DC's role to {name}"));
+                self.log(Level::Notice, format!("handing over the DC role to {name}"));
                 if self.cluster.was_quorate {
                     self.broadcast(dc.absences.into_message());
                 }
@@ -735,7 +735,7 @@ impl Controller {
             && fenced.incarnation == Some(self.cluster.setup.incarnation);
         if fenced.error.is_none() && own && fenced.action != "on" {
             let client = &fenced.client;
-            let reason = format!("this node was fenced on behalf of {client}, yet it still runs");
+            let reason = format!("this node was fenced on behalf of {client}, but is still running");
             self.effects.push_back(match self.cluster.options.panics {
                 true => Effect::Panic(format!("{reason} (fencing-reaction=panic)")),
                 false => Effect::Fail(reason),
@@ -761,14 +761,14 @@ impl Controller {
         }
         let setup = &self.cluster.setup;
         if self.cluster.view.members.is_empty() && setup.left_running.is_empty() {
-            self.log(Level::Notice, "leaving: this node was not a member yet and runs nothing");
+            self.log(Level::Notice, "leaving: this node was not a member yet and runs no resources");
             self.leaving = Some(NEVER);
             self.effects.push_back(Effect::Leave);
             return;
         }
         let escalation = Duration::from_millis(self.cluster.options.shutdown_escalation_ms);
         self.leaving = Some(now + escalation);
-        self.log(Level::Notice, "leaving: resources are stopped or moved first");
+        self.log(Level::Notice, "leaving: stopping or moving resources first");
         let at = self.cluster.wall_s(now).to_string();
         let update = crm_attributes::Update::set(self.cluster.local_name(), "shutdown", &at);
         self.effects.push_back(Effect::Attributes(vec![update]));

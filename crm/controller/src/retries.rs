@@ -69,8 +69,7 @@ impl Retries {
         // A probe with a repeatedly unexpected result also needs backoff.
         let what = if finding(report).is_some() { "had an unexpected result" } else { "failed" };
         Some(format!(
-            "{} of {} on {node} has {what} {} times in a row: if it is wanted again, it is not \
-             tried for {} ms",
+            "{} of {} on {node} has {what} {} times in a row: backing off for {} ms before any retry",
             operation.action,
             operation.resource,
             failures.count,

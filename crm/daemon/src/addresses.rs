@@ -18,13 +18,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts reporting lost addresses. If that fails, detection falls back to the recurring monitors.
 pub(crate) fn watch(sender: Sender) {
-    const EFFECT: &str = "a lost IP address is only noticed when its monitor is due";
+    const EFFECT: &str = "a lost IP address is detected only by its next monitor";
     let work = move || {
         let Err(error) = report(&sender);
-        warn!("network interfaces cannot be watched, so {EFFECT}: {error}");
+        warn!("cannot watch network interfaces, so {EFFECT}: {error}");
     };
     if let Err(error) = thread::Builder::new().name("systole-address".to_owned()).spawn(work) {
-        warn!("no thread can be started to watch network interfaces, so {EFFECT}: {error}");
+        warn!("cannot start a thread to watch network interfaces, so {EFFECT}: {error}");
     }
 }
 
@@ -43,7 +43,7 @@ fn report(sender: &Sender) -> Result<Infallible, Error> {
                 Err(panic) => break panic,
             }
         };
-        debug!("events about network interfaces may have been missed: {reason}");
+        debug!("network interface events may have been missed: {reason}");
         thread::sleep(PAUSE);
     }
 }

@@ -94,7 +94,7 @@ impl Agents {
             info!(
                 about.resource = resource.as_str(),
                 about.operation = action.as_str(),
-                "{action} of {resource} has not ended after {} s; its timeout is {timeout_s} s",
+                "{action} of {resource} is still running after {} s; its timeout is {timeout_s} s",
                 waited.as_secs()
             );
         };
@@ -239,7 +239,7 @@ pub(crate) async fn fill_in(
         Ok(params) => params,
         // A failed stop causes fencing, and the agent may not need the secret.
         Err(reason) if operation.action == "stop" => {
-            warn!("{} is stopped without its secrets: {reason}", operation.resource);
+            warn!("stopping {} without its secrets: {reason}", operation.resource);
             operation.params.clone()
         }
         // Other nodes may have the secret.
@@ -305,7 +305,7 @@ fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<End
         Some(code) => Outcome { status: Status::Done, code, reason, output: ended.stdout },
         None => {
             let signal = ended.status.signal().unwrap_or(0);
-            let reason = format!("the agent {agent} was ended by signal {signal}");
+            let reason = format!("the agent {agent} was terminated by signal {signal}");
             Outcome::broken(Status::Error, code::ERROR, reason)
         }
     }

@@ -41,10 +41,10 @@ pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
             drop(kill);
             // The exit status is irrelevant after a timeout.
             let _ = run.await;
-            return Err(format!("it has not ended within {} ms", call.timeout_ms));
+            return Err(format!("timed out after {} ms", call.timeout_ms));
         }
     };
-    let ended = ended.map_err(|error| format!("it cannot be run: {error}"))?;
+    let ended = ended.map_err(|error| format!("cannot run the agent: {error}"))?;
     if ended.status.success() {
         return Ok(());
     }

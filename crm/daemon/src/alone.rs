@@ -41,7 +41,7 @@ pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     let runtime = runtime()?;
     let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot catch signals")?;
+        let signals = Signals::catch().context("cannot install signal handlers")?;
         let _lock = lock::share(run_dir)?;
         let (requests, _) =
             ipc::listen(&crm_ipc::socket_of(run_dir, name), environment::PAM_SERVICE)?;
@@ -53,9 +53,9 @@ pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
             }
             crm_ipc::EXECUTOR => Box::new(executor::AloneExecutor::new(sender, log.clone())?),
             crm_ipc::FENCER => Box::new(fencer::AloneFencer::new(&host_name()?, &clock, sender)),
-            _ => bail!("{name} cannot run alone"),
+            _ => bail!("{name} cannot run in stand-alone mode"),
         };
-        info!("{name} successfully started; it runs alone, without a cluster");
+        info!("{name} successfully started in stand-alone mode, without a cluster");
         serve(machine, &clock, requests, receiver, signals).await;
         info!("{name} ends");
         Ok(0)
@@ -65,7 +65,7 @@ pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
 }
 
 fn host_name() -> anyhow::Result<String> {
-    let name = nix::unistd::gethostname().context("cannot read the host's name")?;
+    let name = nix::unistd::gethostname().context("cannot read the hostname")?;
     Ok(name.to_string_lossy().into_owned())
 }
 
@@ -103,6 +103,6 @@ fn reply(client: &mpsc::Sender<Response>, response: Response) {
 
 /// The response to a request that needs a cluster.
 fn refusal() -> Response {
-    let reason = "this daemon runs alone, without a cluster, and cannot answer this request";
+    let reason = "this request is not supported in stand-alone mode, without a cluster";
     Response::Failed { code: exit::ERROR, reason: reason.to_owned() }
 }

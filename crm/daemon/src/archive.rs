@@ -135,7 +135,7 @@ impl Archive {
         let fits = self.inputs.fetch_add(1, Ordering::Relaxed) < INPUTS_MAX;
         if !fits || self.jobs.try_send(Job::Input(input)).is_err() {
             self.inputs.fetch_sub(1, Ordering::Relaxed);
-            warn!("{} is not kept: plans are made faster than they can be written", path.display());
+            warn!("{} was not saved: scheduler inputs are produced faster than they can be written", path.display());
         }
     }
 
@@ -165,12 +165,12 @@ impl Writer {
                 Job::Fact { at_ms, fact } => {
                     for entry in self.recorder.record(at_ms, fact) {
                         let result = self.record.append(&entry);
-                        log_change(&mut self.record_fails, result, "the history is not recorded");
+                        log_change(&mut self.record_fails, result, "cannot record the history");
                     }
                 }
                 Job::Input(Offered { new, cib, now }) => {
                     let result = inputs::write(&new, &cib, now.seconds, &owner);
-                    log_change(&mut self.inputs_fail, result, "the inputs of plans are not kept");
+                    log_change(&mut self.inputs_fail, result, "cannot save scheduler inputs");
                     self.waiting.fetch_sub(1, Ordering::Relaxed);
                 }
                 Job::Finish(done) => drop(done.send(())),

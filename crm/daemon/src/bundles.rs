@@ -106,7 +106,7 @@ pub(crate) fn own_program() -> PathBuf {
 /// The paths of this program and of its loader, which is in the library directory.
 fn program() -> Result<(PathBuf, PathBuf), String> {
     let program =
-        std::env::current_exe().map_err(|error| format!("cannot find its own program: {error}"))?;
+        std::env::current_exe().map_err(|error| format!("cannot locate the daemon's executable: {error}"))?;
     // After an upgrade, the new binary is at the same path.
     let text = program.to_string_lossy();
     let program = PathBuf::from(text.strip_suffix(" (deleted)").unwrap_or(&text));
@@ -115,8 +115,8 @@ fn program() -> Result<(PathBuf, PathBuf), String> {
     let loader = loader(&maps).filter(|loader| loader.with_file_name(GNUTLS).exists());
     let loader = loader.ok_or_else(|| {
         format!(
-            "{GNUTLS} is not beside the other system libraries of this node, so nothing can run \
-             inside of the container unless its image has pacemaker-remoted, and the bundle \
+            "{GNUTLS} is not in this node's system library directory, so no resource can run in the \
+             container unless its image has pacemaker-remoted and the bundle sets \
              run-command=pacemaker-remoted"
         )
     })?;

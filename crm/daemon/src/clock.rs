@@ -51,8 +51,8 @@ impl Clock {
         let Some(moved) = self.moved(wall) else { return other_zone };
         if moved.abs_diff(self.wall_ms) >= TOLD_MS {
             warn!(
-                "the wall clock was set from {} s to {} s after the epoch; rules, time-outs of \
-                 failures and the history go by the new time",
+                "the wall clock jumped from {} s to {} s after the epoch; rules, failure timeouts and the \
+                 history use the new time",
                 (self.wall_ms + self.now().as_millis()) / 1000,
                 (moved + self.now().as_millis()) / 1000
             );

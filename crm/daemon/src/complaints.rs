@@ -78,7 +78,7 @@ fn lines(stderr: &str) -> Vec<String> {
     let left_out = all.len().saturating_sub(LINES_MAX);
     let mut found = Vec::new();
     if left_out > 0 {
-        found.push(format!("({left_out} earlier lines are left out)"));
+        found.push(format!("({left_out} earlier lines omitted)"));
     }
     for line in &all[left_out..] {
         let plain = line.chars().map(|c| if c.is_control() { ' ' } else { c });

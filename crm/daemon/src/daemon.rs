@@ -65,11 +65,11 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     log.keep_recent();
     // The memory contains secrets, so it is protected from other users' debuggers and core dumps.
     if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other programs of this user may read the daemon's memory: {error}");
+        warn!("other processes of this user may be able to read the daemon's memory: {error}");
     }
     let runtime = runtime()?;
     let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot catch signals")?;
+        let signals = Signals::catch().context("cannot install signal handlers")?;
         Daemon::start(options, log.clone())?.serve(signals).await
     });
     // Do not wait for threads that are still reading agent output.
@@ -192,14 +192,14 @@ impl Daemon {
         let alive = Alive::new();
         let clock = Clock::start();
         let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
-            format!("cannot use the folder {}", options.state_dir.join("cib").display())
+            format!("cannot use the directory {}", options.state_dir.join("cib").display())
         })?;
         let loaded = files.load().context("cannot read the CIB")?;
         loaded.warnings.iter().for_each(|text| error!("{text}"));
         files.try_to_write(&loaded.doc).with_context(|| {
             format!(
-                "cannot write the CIB to {}, so this node does not join the cluster; check that \
-                 the disk has free space",
+                "cannot write the CIB to {}, so this node will not join the cluster; check that the disk \
+                 has free space",
                 files.folder().display()
             )
         })?;
@@ -214,11 +214,11 @@ impl Daemon {
         idle.log(&loaded.doc);
         let remote_port = cib_model::remote_port(loaded.doc.root());
         let archive = Archive::start(&options.state_dir, &loaded.doc)
-            .context("cannot start the thread that keeps the history")?;
+            .context("cannot start the history writer thread")?;
         let folder = options.run_dir.join("started");
         let (started_files, started) =
             StartedFiles::open(folder.clone(), Some(prepared.incarnation))
-                .with_context(|| format!("cannot use the folder {}", folder.display()))?;
+                .with_context(|| format!("cannot use the directory {}", folder.display()))?;
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
         let continues = running.follows_crash || !started.is_empty();
         let to_loop = sender.clone();
@@ -228,7 +228,7 @@ impl Daemon {
         let token = prepared.token();
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, running.follows_crash)
-                .context("cannot identify the boot of this host")?;
+                .context("cannot read the boot id of this host")?;
         let vips = Vips::start(sender.clone(), started.values());
         let node = Node::new(crm_node::Setup {
             local: prepared.local,
@@ -258,7 +258,7 @@ impl Daemon {
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);
-        info!("node {} of cluster '{}' starts", node.name(), prepared.cluster);
+        info!("starting node {} of cluster '{}'", node.name(), prepared.cluster);
         let to_loop = sender.clone();
         let orders = libraries::orders(sender.clone());
         let leeway = disks.as_ref().map(Disks::leeway);
@@ -267,7 +267,7 @@ impl Daemon {
             to_loop.send_message(Incoming::Ring(event));
         })?;
         let errands =
-            Errands::start(sender.clone()).context("cannot start the thread that writes files")?;
+            Errands::start(sender.clone()).context("cannot start the file writer thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let remote_nodes = RemoteNodes::new(
             sender.clone(),
@@ -401,13 +401,13 @@ impl Daemon {
         while let Some(order) = self.disks.as_mut().and_then(Disks::next) {
             match order {
                 disks::Order::Leave(reason) => {
-                    info!("{reason}: this node leaves the cluster");
+                    info!("{reason}: this node is leaving the cluster");
                     self.input(Input::Shutdown);
                 }
                 disks::Order::End(end) => {
                     let error = end.carry_out(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
-                        "it is fenced, and its host cannot be restarted or switched off ({error})"
+                        "this node was fenced, but its host cannot be rebooted or powered off ({error})"
                     );
                     self.input(Input::Fail { reason });
                 }
@@ -442,8 +442,8 @@ impl Daemon {
             Err(_) => "the disk does not respond".to_owned(),
         };
         warn!(
-            "cib.xml in {} may lack the last changes, which are in cib.journal: {reason}; the daemon \
-             adds them when it starts",
+            "cib.xml in {} may lack the latest changes, which are in cib.journal: {reason}; the daemon \
+             will apply them at its next start",
             self.files.folder().display()
         );
     }
@@ -516,7 +516,7 @@ impl Daemon {
                     _ => "membership",
                 };
                 let reason = format!(
-                    "user {} may not see the {what}: it is not subject to access rules",
+                    "user {} is not permitted to view the {what}: ACLs cannot be applied to it",
                     who.user
                 );
                 reply(Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason });
@@ -536,8 +536,7 @@ impl Daemon {
             }
             request => {
                 if self.ring.is_busy() {
-                    let reason = "too many messages to the other members are waiting; try again \
-                                  later";
+                    let reason = "too many messages to other members are queued; try again later";
                     reply(Response::Failed { code: exit::BUSY, reason: reason.to_owned() });
                     return;
                 }
@@ -546,8 +545,7 @@ impl Daemon {
                 }
                 if self.clients.len() >= CLIENTS_MAX {
                     let reason = format!(
-                        "{CLIENTS_MAX} requests are already waiting for their answers; try again \
-                         later"
+                        "{CLIENTS_MAX} requests are already pending; try again later"
                     );
                     reply(Response::Failed { code: exit::BUSY, reason });
                     return;
@@ -605,9 +603,8 @@ impl Daemon {
                 let keep = |(cib, now)| self.archive.keep_failed(&cib, now);
                 if let Some(path) = input.and_then(keep) {
                     reason = format!(
-                        "{reason}; its input is kept as {}: please report it with that file. \
-                         Running resources are not affected, and the next change leads to another \
-                         attempt",
+                        "{reason}; the scheduler input was saved as {}: please report this with that file. \
+                         Running resources are not affected, and the next change triggers another attempt",
                         path.display()
                     );
                 }

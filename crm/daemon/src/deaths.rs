@@ -81,7 +81,7 @@ impl Deaths {
                     let suspect = Suspect::Resource(resource);
                     sender.send(Incoming::Node(Input::CheckNow(suspect))).await;
                 }
-                Err(error) => debug!("{resource} is not watched any more: {error}"),
+                Err(error) => debug!("no longer watching the process of {resource}: {error}"),
             }
         });
         Some(watch.abort_handle())
@@ -145,7 +145,7 @@ async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
             run.await?
         }
     };
-    let unknown = || io::Error::other(format!("{runtime} names no process of {name}"));
+    let unknown = || io::Error::other(format!("{runtime} reported no process for {name}"));
     named_process(&ended.stdout).ok_or_else(unknown)
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn configured(
     }
     ensure!(
         paths.len() <= DISKS_MAX,
-        "SBD_DEVICE names {} disks, but at most {DISKS_MAX} can be used",
+        "SBD_DEVICE lists {} disks, but at most {DISKS_MAX} are supported",
         paths.len()
     );
     let until = Instant::now() + START_MAX;
@@ -102,7 +102,7 @@ pub(crate) fn configured(
     settings.starts_after_fence = match environment.get("SBD_STARTMODE").unwrap_or("always") {
         "always" => true,
         "clean" => false,
-        mode => bail!("SBD_STARTMODE is '{mode}': write always or clean"),
+        mode => bail!("SBD_STARTMODE is '{mode}': expected always or clean"),
     };
     let if_starved = TimeoutAction::configured(environment)?.fence;
     let device = Device::configured(environment, Some(settings.watchdog))?;
@@ -129,7 +129,7 @@ fn first_timeouts(paths: &[PathBuf], until: Instant) -> anyhow::Result<Timeouts>
             let why =
                 named.filter_map(|(path, e)| Some(format!("{}: {}", path.display(), e.err()?)));
             let why: Vec<String> = why.collect();
-            bail!("no disk of SBD_DEVICE can be used: {}", why.join("; "));
+            bail!("no disk in SBD_DEVICE is usable: {}", why.join("; "));
         }
         thread::sleep(PAUSE);
     }
@@ -175,7 +175,7 @@ impl Disks {
         while !disks.watcher.start(began.elapsed()) {
             if Instant::now() >= until {
                 let why = disks.watcher.errors(began.elapsed()).join("; ");
-                bail!("most disks of SBD_DEVICE cannot be used: {why}");
+                bail!("a majority of the disks in SBD_DEVICE is unusable: {why}");
             }
             if let Ok(report) = disks.reports.recv_timeout(LOOK) {
                 disks.take(report);
@@ -187,13 +187,12 @@ impl Disks {
                 if let Some(Order::End(end)) = disks.carry_out(effect) {
                     let error = end.carry_out(None, &mut None);
                     bail!(
-                        "this node is fenced, and its host cannot be restarted or switched off: \
-                         {error}"
+                        "this node was fenced, but its host cannot be rebooted or powered off: {error}"
                     );
                 }
             }
         }
-        info!("other nodes can fence this one by {} disks", paths.len());
+        info!("other nodes can fence this node through {} disks", paths.len());
         Ok(disks)
     }
 
@@ -230,7 +229,7 @@ impl Disks {
             }
             Effect::Starved => {
                 error!(
-                    "this node has no quorum, and the others cannot fence it by disk: its host goes down \
+                    "this node has no quorum, and the other nodes cannot fence it by disk: self-fencing \
                      (SBD_TIMEOUT_ACTION)"
                 );
                 return Some(Order::End(End { fence: self.if_starved, mail: None }));

@@ -37,7 +37,7 @@ impl Errands {
         errand: impl FnOnce() -> Vec<Incoming> + Send + 'static,
     ) -> Result<(), String> {
         self.0.try_send(Box::new(errand)).map_err(|_| {
-            format!("{WAITING_MAX} changes of files are already waiting: the disk is too slow")
+            format!("{WAITING_MAX} file writes are already queued: the disk is too slow")
         })
     }
 
@@ -55,7 +55,7 @@ impl Errands {
             let _ = sender.send(question());
             Vec::new()
         })?;
-        answer.await.map_err(|_| "the thread that reads and writes files has ended".to_owned())
+        answer.await.map_err(|_| "the file I/O thread has exited".to_owned())
     }
 }
 

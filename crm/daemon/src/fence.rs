@@ -30,7 +30,7 @@ const SERVICE: [(&str, &str); 2] =
 /// The sysfs file with the SMBIOS system UUID.
 const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
 /// Part of the failure reason of a killed agent; precedes the agent's last output.
-const KILLED: &str = "was killed before it had finished";
+const KILLED: &str = "was killed before it finished";
 
 /// The settings of this node. A stand-alone fencer loads them on first use.
 static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
@@ -72,7 +72,7 @@ pub(crate) async fn run_within(
 /// The failure of an agent that was killed on timeout, including its last output.
 fn timed_out(agent: &str, timeout_ms: u128, killed: &AgentFailure) -> AgentFailure {
     let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
-    let reason = format!("{agent} has not answered within {timeout_ms} ms{said}");
+    let reason = format!("{agent} did not respond within {timeout_ms} ms{said}");
     AgentFailure { code: None, cause: Cause::TimedOut, reason }
 }
 
@@ -136,7 +136,7 @@ async fn call(
             let said = [&ended.stderr, &ended.stdout].map(|text| complaints::masked(secrets, text));
             let reason = match said.iter().find_map(|text| complaint(text)) {
                 Some(line) => shortened(line, EXIT_REASON_MAX).into_owned(),
-                None => format!("{agent} ended with code {code}"),
+                None => format!("{agent} exited with code {code}"),
             };
             complaints::log_device(
                 &format!("{agent} {action}{target}"),

@@ -96,7 +96,7 @@ impl CibFiles {
             let aside = self.set_aside_name("cib.xml.damaged");
             fs::rename(&path, &aside)?;
             warnings.push(format!(
-                "{} is damaged ({reason}); it is kept as {}",
+                "{} is damaged ({reason}); it was saved as {}",
                 path.display(),
                 aside.display()
             ));
@@ -109,8 +109,7 @@ impl CibFiles {
         }
         if !warnings.is_empty() {
             warnings.push(
-                "no backup can be read: starting with an empty CIB, until another node sends its \
-                 own"
+                "no backup is readable: starting with an empty CIB until another node sends its copy"
                 .to_owned(),
             );
         }
@@ -132,12 +131,12 @@ impl CibFiles {
             let path = path.display();
             warnings.push(match lost {
                 true => format!(
-                    "the last {unreadable} bytes of {path} cannot be read and are left out; the \
-                     file is kept as {path}.lost-…"
+                    "skipping the last {unreadable} bytes of {path}, which are unreadable; the file was \
+                     saved as {path}.lost-…"
                 ),
                 false => format!(
-                    "the last {unreadable} bytes of {path} are an incomplete change and are left \
-                     out: the node has probably lost its power while it was writing them"
+                    "skipping an incomplete change in the last {unreadable} bytes of {path}: the node \
+                     probably lost power during the write"
                 ),
             });
         }
@@ -147,7 +146,7 @@ impl CibFiles {
         // The next full write of the CIB includes these changes.
         if let Err(error) = self.move_journal(state, &found) {
             warnings.push(format!(
-                "the changes in {} cannot be moved to cib.xml yet: {error}",
+                "cannot checkpoint the changes in {} to cib.xml yet: {error}",
                 path.display()
             ));
         }
@@ -175,8 +174,8 @@ impl CibFiles {
         let (path, aside) = (self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
         fs::rename(&path, &aside)?;
         Ok(format!(
-            "{} has changes of a cib.xml that no longer exists; they are not applied, and the file \
-             is kept as {}",
+            "{} contains changes to a cib.xml that no longer exists; they were not applied, and the file \
+             was saved as {}",
             path.display(),
             aside.display()
         ))
@@ -363,7 +362,7 @@ fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 fn append(state: &mut State, changes: &[Change]) -> io::Result<()> {
     let Some((mut file, mut tail)) = state.journal.take() else {
-        return Err(io::Error::other("changes cannot be stored before the CIB"));
+        return Err(io::Error::other("cannot append to the journal before the CIB is written"));
     };
     file.write_all(&tail.append(changes))?;
     file.sync_data()?;

@@ -43,8 +43,8 @@ impl TimeoutAction {
                 "crashdump" => action.fence = Fence::Crashdump,
                 "off" => action.fence = Fence::Off,
                 _ => bail!(
-                    "SBD_TIMEOUT_ACTION is '{text}': write reboot, crashdump or off, after flush or \
-                     noflush and a comma if you like"
+                    "SBD_TIMEOUT_ACTION is '{text}': expected reboot, crashdump or off, optionally \
+                     preceded by flush or noflush and a comma"
                 ),
             }
         }
@@ -90,7 +90,7 @@ pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
     if fence == Fence::Crashdump
         && let Err(reason) = command_kernel("c", before_crash)
     {
-        error!("the kernel cannot be crashed ({reason}): the host is restarted instead");
+        error!("cannot trigger a kernel crash ({reason}): rebooting the host instead");
     }
     // reboot(2) first shuts down all devices, including the watchdog. That may be slow, and processes keep
     // running meanwhile.
@@ -108,7 +108,7 @@ pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
 /// Calls `before`, then triggers a SysRq command: proc(5), "/proc/sysrq-trigger".
 fn command_kernel(key: &str, before: impl FnOnce()) -> Result<(), String> {
     if is_container() {
-        return Err("a container shares it with its host".to_owned());
+        return Err("a container shares the kernel with its host".to_owned());
     }
     trigger(Path::new("/proc/sysrq-trigger"), key, before).map_err(|error| error.to_string())
 }

@@ -130,7 +130,7 @@ impl Desk {
         let sink = if is_trusted(&who.user) { &self.trusted } else { &self.others };
         let (answer, answers) = mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
         let sent = sink.send(ClientRequest { who, request, answer }).await;
-        sent.map_err(|_| refuse((exit::DISCONNECT, "the daemon is ending".to_owned())))?;
+        sent.map_err(|_| refuse((exit::DISCONNECT, "the daemon is shutting down".to_owned())))?;
         Ok(answers)
     }
 
@@ -231,10 +231,10 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
         _ => {}
     }
     let listener =
-        UnixListener::bind(path).with_context(|| format!("cannot listen at {}", path.display()))?;
+        UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))?;
     // Any user may connect, so that rejected users get an error message.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))
-        .with_context(|| format!("cannot open {} to users", path.display()))?;
+        .with_context(|| format!("cannot make {} accessible to users", path.display()))?;
     let (desk, requests) = Desk::new(pam_service);
     let desk = Arc::new(desk);
     let looks_up = Arc::clone(&desk);
@@ -281,7 +281,7 @@ impl Peer<'_> {
     /// Checks another user's password on behalf of this peer.
     async fn check_login(&self, login: Login, from: &str) -> Response {
         if !is_trusted(&self.who.user) {
-            let reason = format!("user {} may not check the passwords of others", self.who.user);
+            let reason = format!("user {} is not permitted to verify other users' passwords", self.who.user);
             return Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason };
         }
         let Ok(from) = from.parse::<IpAddr>() else {
@@ -291,7 +291,7 @@ impl Peer<'_> {
         let user = login.user.clone();
         match login::check(self.register, self.pam_service, login, from).await {
             Ok((who, _)) => {
-                info!("user {} has logged in to {} from {from}", who.user, self.who.client);
+                info!("user {} logged in to {} from {from}", who.user, self.who.client);
                 Response::User(who.user)
             }
             Err(refusal) => login::refuse(&user, from, refusal),
@@ -312,7 +312,7 @@ async fn take(
     loop {
         let request = match next_request(&mut stream, limits.frame, begin.take()).await {
             Ok(Some(request)) if limits.remote && !remote::serves(&request) => {
-                let reason = "this is possible only on a node of the cluster".to_owned();
+                let reason = "this request is supported only on a cluster node".to_owned();
                 let code = exit::INSUFFICIENT_PRIVILEGES;
                 reply(&turns, Response::Failed { code, reason }).await?;
                 continue;

@@ -37,7 +37,7 @@ impl AttributeFile {
             Ok(record) if follows_crash && record.host == host => record.attributes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 warn!(
-                    "{} is ignored: {error}; agents have to set their attributes again",
+                    "ignoring {}: {error}; agents must set their attributes again",
                     path.display()
                 );
                 Vec::new()
@@ -62,7 +62,7 @@ impl AttributeFile {
         {
             let path = self.path.display();
             warn!(
-                "{path} cannot be written: {error}; a crash of the daemon would lose the node's attributes"
+                "cannot write {path}: {error}; a daemon crash would lose the node's attributes"
             );
         }
     }

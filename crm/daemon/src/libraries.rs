@@ -30,12 +30,12 @@ pub(crate) fn orders(sender: Sender) -> Box<dyn Fn(Order) + Send> {
 
 async fn ask(sender: &Sender, request: Request) -> Option<Response> {
     let (answer, mut answers) = mpsc::channel(1);
-    let client = "a program with Corosync's libraries".to_owned();
+    let client = "a Corosync library client".to_owned();
     let who = Who { user: "root".to_owned(), client, ..Who::default() };
     sender.send(Incoming::Asked(ClientRequest { who, request, answer })).await;
     let response = answers.recv().await;
     if let Some(Response::Failed { reason, .. }) = &response {
-        tracing::warn!("a request of a program with Corosync's libraries has failed: {reason}");
+        tracing::warn!("a request from a Corosync library client failed: {reason}");
     }
     response
 }

@@ -39,7 +39,7 @@ pub(crate) fn share(run_dir: &Path) -> anyhow::Result<File> {
 
 fn lock(dir: &Path, way: fn(&File) -> Result<(), TryLockError>) -> anyhow::Result<File> {
     std::fs::create_dir_all(dir)
-        .with_context(|| format!("cannot make the folder {}", dir.display()))?;
+        .with_context(|| format!("cannot create the directory {}", dir.display()))?;
     let path = dir.join(NAME);
     let mut file = File::options()
         .read(true)
@@ -61,9 +61,9 @@ fn lock(dir: &Path, way: fn(&File) -> Result<(), TryLockError>) -> anyhow::Resul
                 pid => format!(" (process {pid})"),
             };
             bail!(
-                "another systole daemon{holder} runs on this node or has not ended yet: it holds \
-                 {}. Nothing was changed. See 'systemctl status systole'; to replace it, stop it \
-                 and wait until it has ended",
+                "another systole daemon{holder} is running on this node or has not exited yet: it holds \
+                 {}. Nothing was changed. See 'systemctl status systole'; to replace it, stop it and wait \
+                 until it has exited",
                 path.display()
             );
         }

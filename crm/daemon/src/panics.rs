@@ -57,7 +57,7 @@ fn in_words(info: &PanicHookInfo<'_>) -> String {
 /// Formats a panic with the thread name, and a backtrace if `RUST_BACKTRACE` is set.
 fn for_log(info: &PanicHookInfo<'_>) -> String {
     let thread = std::thread::current();
-    let text = format!("thread '{}' {info}", thread.name().unwrap_or("without a name"));
+    let text = format!("thread '{}' {info}", thread.name().unwrap_or("unnamed"));
     let stack = Backtrace::capture();
     match stack.status() {
         BacktraceStatus::Captured => format!("{text}\n{stack}"),

@@ -68,8 +68,8 @@ impl Planner {
         if running.fetch_add(1, Ordering::Relaxed) > LOST_MAX {
             running.fetch_sub(1, Ordering::Relaxed);
             let reason = format!(
-                "{LOST_MAX} plans that took too long have not ended: restart the daemon of this \
-                 node, so that another one becomes DC, and report it"
+                "{LOST_MAX} scheduler runs timed out and are still running: restart the daemon on this \
+                 node so that another node becomes DC, and report this as a bug"
             );
             return Err(Failed { reason, input: None });
         }
@@ -97,8 +97,8 @@ impl Planner {
             Ok(Ok(Ok(Ok(computed)))) => return Ok(computed),
             Ok(Ok(Ok(Err(reason)))) => return Err(Failed { reason, input: None }),
             Ok(Ok(Err(panic))) => format!("the policy engine has a bug: {panic}"),
-            Ok(Err(_)) => "the policy engine has ended without a result".to_owned(),
-            Err(_) => format!("the policy engine has not ended within {} s", PLAN_TIME.as_secs()),
+            Ok(Err(_)) => "the policy engine exited without a result".to_owned(),
+            Err(_) => format!("the policy engine did not finish within {} s", PLAN_TIME.as_secs()),
         };
         Err(Failed { reason, input: Some((input, now)) })
     }

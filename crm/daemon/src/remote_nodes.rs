@@ -93,7 +93,7 @@ impl RemoteNodes {
         tasks::spawn(async move {
             let outcome = tokio::select! {
                 outcome = nodes.act(&operation) => outcome,
-                _ = killed => Outcome::broken(Status::TimedOut, code::ERROR, "it took too long"),
+                _ = killed => Outcome::broken(Status::TimedOut, code::ERROR, "timed out"),
             };
             // The history of a start records which parameters can change without a restart.
             if matches!(operation.action.as_str(), "start" | "migrate_from") {
@@ -124,7 +124,7 @@ impl RemoteNodes {
         mut operation: Operation,
     ) -> Result<(), Outcome> {
         let failed = |reason: String| Outcome::broken(Status::Error, code::ERROR, reason);
-        let what = format!("{} of {} is not carried out", operation.action, operation.resource);
+        let what = format!("{} of {} was not executed", operation.action, operation.resource);
         let Some(mut contact) = contact else {
             return Err(failed(format!("{what}: this node is not connected to {node}")));
         };
@@ -136,8 +136,8 @@ impl RemoteNodes {
         // The main loop must learn of the disconnect first, because that covers all its earlier requests.
         let state = contact.state.wait_for(|state| *state != State::Connected).await;
         let why = match state.as_deref() {
-            Ok(State::Lost(reason)) => format!("the connection to {node} is lost: {reason}"),
-            _ => format!("the connection to {node} has been closed"),
+            Ok(State::Lost(reason)) => format!("lost the connection to {node}: {reason}"),
+            _ => format!("the connection to {node} was closed"),
         };
         Err(failed(format!("{what}: {why}")))
     }
@@ -151,7 +151,7 @@ impl RemoteNodes {
                 let contact = self.contacts().remove(node);
                 if let Some(contact) = contact {
                     close(contact).await;
-                    info!("the connection to the remote node {node} is closed");
+                    info!("closed the connection to the remote node {node}");
                 }
                 Outcome::done(code::OK)
             }
@@ -184,7 +184,7 @@ impl RemoteNodes {
         }
         let (mut refusals, mut foreign) = (0, None);
         loop {
-            let (stage, progress) = watch::channel("it does not answer");
+            let (stage, progress) = watch::channel("the remote node does not respond");
             let connecting = Link::connect(node, server, port, &self.access, stage);
             let failure = match timeout_at(deadline, connecting).await {
                 Ok(Ok(link)) => {
@@ -246,7 +246,7 @@ impl RemoteNodes {
         let state = contact.state.wait_for(|state| *state != State::Connected).await;
         match state.as_deref() {
             Ok(State::Lost(reason)) if !is_probe => {
-                let reason = format!("the connection is lost: {reason}");
+                let reason = format!("lost the connection: {reason}");
                 Outcome::broken(Status::Done, code::ERROR, reason)
             }
             _ => Outcome::done(code::NOT_RUNNING),
@@ -265,7 +265,7 @@ impl RemoteNodes {
         match param("port").map(str::parse) {
             None | Some(Ok(0)) => Ok((server, self.port)),
             Some(Ok(port)) => Ok((server, port)),
-            Some(Err(_)) => Err("the parameter port is not the number of a port".to_owned()),
+            Some(Err(_)) => Err("the parameter port is not a valid port number".to_owned()),
         }
     }
 

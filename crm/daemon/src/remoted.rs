@@ -53,7 +53,7 @@ const STAY_DOWN: i32 = 100;
 pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other programs of this user may read the daemon's memory: {error}");
+        warn!("other processes of this user may be able to read the daemon's memory: {error}");
     }
     // Agents run as separate processes, so one thread is enough, and a host may run many such daemons.
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -61,7 +61,7 @@ pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Re
         .build()
         .context("cannot start the runtime")?;
     let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot catch signals")?;
+        let signals = Signals::catch().context("cannot install signal handlers")?;
         Daemon::start(options, port, log).await?.serve(signals).await
     });
     runtime.shutdown_background();
@@ -104,10 +104,10 @@ impl Daemon {
         orphans::take_over(&options.run_dir)?;
         let folder = options.run_dir.join("started");
         let (started, left) = StartedFiles::open(folder.clone(), None)
-            .with_context(|| format!("cannot use the folder {}", folder.display()))?;
+            .with_context(|| format!("cannot use the directory {}", folder.display()))?;
         if !left.is_empty() {
             let names: Vec<&str> = left.keys().map(String::as_str).collect();
-            info!("an earlier daemon has started and not stopped: {}", names.join(", "));
+            info!("resources left running by a previous daemon: {}", names.join(", "));
         }
         let start_state = environment::start_standby(&environment)
             .map(|standby| if standby { "standby" } else { "online" }.to_owned());
@@ -119,7 +119,7 @@ impl Daemon {
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
         let errands =
-            Errands::start(sender.clone()).context("cannot start the thread that reads files")?;
+            Errands::start(sender.clone()).context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
@@ -159,7 +159,7 @@ impl Daemon {
             let messages = self.tools.expire(now);
             self.send_all(messages);
             if let Some(status) = self.exit {
-                info!("the daemon ends");
+                info!("the daemon is shutting down");
                 // Dropping an outbox closes its connection.
                 self.outboxes.clear();
                 let _ = tokio::time::timeout(FAREWELL, self.all_closed()).await;
@@ -259,7 +259,7 @@ impl Daemon {
                 Effect::Keep { resource, with } => {
                     if let Err(error) = self.started.keep(&resource, with) {
                         error!(
-                            "the record of what {resource} was started with is out of date: {error}"
+                            "the recorded start parameters of {resource} are out of date: {error}"
                         );
                     }
                 }
@@ -289,7 +289,7 @@ impl Daemon {
                     Status::Error,
                     code::ERROR,
                     format!(
-                        "{} is not started: no record of it can be kept: {error}",
+                        "not starting {}: cannot record its start parameters: {error}",
                         operation.resource
                     ),
                 ),
@@ -312,7 +312,7 @@ impl Daemon {
         let Some(outbox) = self.outboxes.get(&connection) else { return };
         if outbox.try_send(answer.to_xml()).is_err() {
             // Without its outbox the connection ends.
-            warn!("a cluster is disconnected: it does not read what it is sent");
+            warn!("disconnecting a cluster that is not reading its messages");
             self.outboxes.remove(&connection);
         }
     }

@@ -29,7 +29,7 @@ const STATE: &str = "ring";
 const RESTART_TIME: Duration = Duration::from_secs(2);
 
 /// Error for a vote-only node on Corosync, which needs no daemon.
-const ALONE: &str = "this node only votes (votes_only), and Corosync does that without Systole";
+const ALONE: &str = "this is a vote-only node (votes_only), for which Corosync does not need Systole";
 
 /// The maximum size of messages that wait for the ring, in bytes: the node's own messages, and two
 /// of maximum size.
@@ -95,7 +95,7 @@ impl Ring {
     pub(crate) fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         let path = options.config.display().to_string();
         let text = text_files::read(&options.config).map_err(|error| {
-            anyhow::anyhow!(error.or_create("write it, or name another one with --config"))
+            anyhow::anyhow!(error.or_create("create the file, or specify another one with --config"))
         })?;
         let mut config = membership_conf::parse_named(&path, &text)?;
         if options.on_corosync {
@@ -110,7 +110,7 @@ impl Ring {
         }
         let (mut nodes, unnamed, votes) = (config.names(), config.unnamed(), config.votes());
         if unnamed.contains_key(&local) {
-            let host = nix::unistd::gethostname().context("cannot read the name of this host")?;
+            let host = nix::unistd::gethostname().context("cannot read the hostname")?;
             nodes.insert(local, host.to_string_lossy().into_owned());
         }
         let cluster = config.totem.cluster_name.clone();
@@ -142,7 +142,7 @@ impl Ring {
         self.has_overflowed |= self.waiting_bytes + bytes.len() > WAITING_MAX;
         if self.has_overflowed {
             return Err(format!(
-                "{} bytes of messages are waiting, as the ring accepts none",
+                "{} bytes of messages are queued because the ring is not accepting messages",
                 self.waiting_bytes
             ));
         }
@@ -188,7 +188,7 @@ impl Ring {
                     self.waiting_bytes = 0;
                     return;
                 }
-                Err(error) => error!("a message of {size} bytes cannot be sent: {error}"),
+                Err(error) => error!("cannot send a message of {size} bytes: {error}"),
             }
             self.waiting_bytes -= size;
         }
@@ -320,20 +320,20 @@ impl Prepared {
             let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.to_string());
             use transport::Reason as R;
             match reason {
-                R::Start => "this node has started".to_owned(),
+                R::Start => "this node started".to_owned(),
                 R::Silent(id) => format!("node {} is silent", name(id)),
-                R::Left(id) => format!("node {} leaves", name(id)),
+                R::Left(id) => format!("node {} is leaving", name(id)),
                 R::Restarted(id) => format!("node {} was restarted", name(id)),
-                R::Asked(id) => format!("node {} asks for it", name(id)),
-                R::Merge(id) => format!("node {} is there", name(id)),
+                R::Asked(id) => format!("node {} requested it", name(id)),
+                R::Merge(id) => format!("node {} was discovered", name(id)),
                 R::TokenLoss => "the token was lost".to_owned(),
                 R::CommitLoss => "the commit token was lost".to_owned(),
-                R::NoConsensus => "the members did not agree in time".to_owned(),
+                R::NoConsensus => "the members did not reach consensus in time".to_owned(),
                 R::Paused => "this process was paused".to_owned(),
                 R::Diverged(id) => {
-                    format!("node {} has other messages under the same numbers", name(id))
+                    format!("node {} has different messages with the same sequence numbers", name(id))
                 }
-                R::NotReceiving(id) => format!("node {} does not receive messages", name(id)),
+                R::NotReceiving(id) => format!("node {} is not receiving messages", name(id)),
                 R::Configured => "the node list has changed".to_owned(),
             }
         };
@@ -394,7 +394,7 @@ impl Prepared {
             }
             // Only logged: acting on this forgeable message could get a paused node fenced.
             Event::Ended(node) => {
-                info!("the host of node {node} says that its daemon has ended")
+                info!("the host of node {node} reports that its daemon has exited")
             }
             Event::Failed(reason) => sink(RingEvent::Node(Input::Fail { reason })),
             // Events for library clients have already been handled.

@@ -35,11 +35,11 @@ impl Running {
         let file = folder.join("running");
         let follows_crash = file.exists();
         if follows_crash && environment.is_on("PCMK_fail_fast") {
-            error!("the daemon has crashed: restarting this host (PCMK_fail_fast)");
+            error!("the daemon crashed: rebooting this host (PCMK_fail_fast)");
             let _ = fs::remove_file(&file);
             let before_crash = || watchdog::disarm_left_one(environment);
             let error = host::panic(environment, log, before_crash);
-            error!("this host cannot be restarted ({error}): the daemon goes on");
+            error!("cannot reboot this host ({error}): the daemon continues");
         }
         orphans::take_over(folder)?;
         fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
@@ -50,7 +50,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.file) {
-            error!("{} cannot be removed: {error}", self.file.display());
+            error!("cannot remove {}: {error}", self.file.display());
         }
     }
 }

@@ -53,8 +53,7 @@ impl SecretFiles for Secrets {
         let text = |path: &Path| fs::read_to_string(path).map_err(|error| missing(path, error));
         let secret = Secret::open(&text(&path)?, &text(&sign_path)?).map_err(|reason| {
             format!(
-                "the secret value of {place} ({}) is not used: {reason}; run 'cibsecret set' to \
-                 set it again",
+                "cannot use the secret value of {place} ({}): {reason}; run 'cibsecret set' to set it again",
                 path.display()
             )
         })?;
@@ -72,7 +71,7 @@ impl SecretFiles for Secrets {
             Some(secret) => write(&path, &sign_path, secret, at_ms),
             None => remove(&path).and_then(|()| remove(&sign_path)),
         };
-        done.map_err(|error| format!("the secret {} cannot be kept: {error}", path.display()))?;
+        done.map_err(|error| format!("cannot store the secret {}: {error}", path.display()))?;
         if change.value.is_none()
             && let Some(folder) = path.parent()
         {

@@ -65,9 +65,9 @@ impl StartedFiles {
                 }
                 Ok(None) => fs::remove_file(&path)?,
                 Err(error) => error!(
-                    "{} cannot be read ({error}): if the resource that it is named after still runs \
-                     here, it will be stopped with the parameters that are configured now; check \
-                     that nothing of it is left",
+                    "cannot read {} ({error}): if the corresponding resource is still running here, it \
+                     will be stopped with its currently configured parameters; check that it stops \
+                     completely",
                     path.display()
                 ),
             }

@@ -71,7 +71,7 @@ async fn survey(agents: &Agents, resource: String, params: Vec<(String, String)>
     timer.abort();
     match outcome.output.is_empty() {
         true => Survey {
-            error: Some(format!("the agent has failed: {}", outcome.reason)),
+            error: Some(format!("the agent failed: {}", outcome.reason)),
             ..Survey::default()
         }
         .encode(),

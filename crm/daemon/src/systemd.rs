@@ -99,15 +99,15 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
         return Outcome::broken(Status::Done, code::NOT_CONFIGURED, reason);
     }
     if !Path::new(BOOTED).exists() {
-        return not_installed(action, format!("systemd does not run this node, so no {unit} here"));
+        return not_installed(action, format!("this node is not running systemd, so {unit} is not available"));
     }
     tokio::select! {
         result = carry_out(action, &unit) => result.unwrap_or_else(|error| {
-            let reason = format!("systemd cannot be asked about {unit}: {error}");
+            let reason = format!("cannot query systemd about {unit}: {error}");
             Outcome::broken(Status::Error, code::ERROR, reason)
         }),
         _ = kill => {
-            Outcome::broken(Status::TimedOut, code::ERROR, format!("{unit} took too long"))
+            Outcome::broken(Status::TimedOut, code::ERROR, format!("{unit} timed out"))
         }
     }
 }
@@ -138,7 +138,7 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
             let reason = format!("systemd unit {unit} does not exist on this node");
             return Ok(not_installed(action, reason));
         }
-        ("start", "masked") => return broken(format!("{unit} is masked: 'systemctl unmask' it")),
+        ("start", "masked") => return broken(format!("{unit} is masked: unmask it with 'systemctl unmask'")),
         ("start", load @ ("bad-setting" | "error")) => {
             let remedy = format!("see 'systemctl status {unit}' on this node");
             return broken(format!("systemd cannot load {unit} ({load}): {remedy}"));
@@ -155,7 +155,7 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
                     Ok(()) => match early_failure(&bus, &path).await {
                         None => Ok(Outcome::done(code::OK)),
                         Some(cause) => broken(format!(
-                            "{unit} failed right after its start ({cause}); {}",
+                            "{unit} failed immediately after starting ({cause}); {}",
                             journal(unit)
                         )),
                     },

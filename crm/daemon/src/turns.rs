@@ -55,8 +55,8 @@ impl<Q> Turns<Q> {
         match lane.waiting.iter_mut().find(|(waiting, _)| waiting == user) {
             Some((_, own)) if !trusted && own.len() >= WAITING_MAX => {
                 return Err(format!(
-                    "{WAITING_MAX} requests of user {user} are already waiting: try again when \
-                     some of them have been answered"
+                    "{WAITING_MAX} requests of user {user} are already queued: try again when some have \
+                     completed"
                 ));
             }
             Some((_, own)) => own.push_back((id, question)),

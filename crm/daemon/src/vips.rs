@@ -88,7 +88,7 @@ impl Vips {
 }
 
 fn warn_unwatched(reason: &dyn std::fmt::Display) {
-    warn!("virtual IP addresses will not leave this node if it loses its link: {reason}");
+    warn!("virtual IP addresses will not fail over if this node loses its link: {reason}");
 }
 
 fn watch(sender: Sender) -> std::io::Result<Watcher> {

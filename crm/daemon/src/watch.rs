@@ -18,7 +18,7 @@ use crate::{Options, environment, lock};
 /// If the disks cannot protect the host.
 pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()> {
     let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
-    let node = node.map_or_else(host, Ok).context("cannot read the host's name")?;
+    let node = node.map_or_else(host, Ok).context("cannot read the hostname")?;
     let folder = Options::default().run_dir;
     // The cluster daemon also watches the disks, and each would consume the other's messages.
     let _lock = lock::share(&folder)?;
@@ -29,14 +29,14 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
     fs::write(&watched, "").with_context(|| format!("cannot write {}", watched.display()))?;
     let runtime = runtime()?;
     let result = runtime.block_on(async {
-        let mut signals = Signals::catch().context("cannot catch signals")?;
+        let mut signals = Signals::catch().context("cannot install signal handlers")?;
         let mut environment = environment::read()?;
         if !paths.is_empty() {
             let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
             environment.set("SBD_DEVICE", &names.join(";"));
         }
         let (device, disks) = configured(&environment, &node, continues, || ())?;
-        let mut disks = disks.context("no disk is given: name one with -d, or set SBD_DEVICE")?;
+        let mut disks = disks.context("no disk specified: use -d or set SBD_DEVICE")?;
         let mut watchdog = device.map(Watchdog::Unused);
         loop {
             match disks.next() {
@@ -47,8 +47,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
                 Some(Order::End(end)) => {
                     let error = end.carry_out(Some(&disks), &mut watchdog);
                     bail!(
-                        "this host is to be fenced, and cannot be restarted or switched off: \
-                         {error}"
+                        "this host must self-fence, but cannot be rebooted or powered off: {error}"
                     );
                 }
                 None => {}

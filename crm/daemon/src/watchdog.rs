@@ -48,7 +48,7 @@ pub(crate) fn silence_limit(leeway: Option<Duration>, token: Duration) -> Silenc
         },
         None => SilenceLimit {
             time: token,
-            remedy: "restart the daemons one by one, so that their watchdogs are given more time",
+            remedy: "restart the daemons one at a time to allow more time for their watchdogs",
         },
     }
 }
@@ -105,7 +105,7 @@ pub(crate) fn disarm_left_one(environment: &Environment) {
     let path = path.filter(|_| is_loaded(Path::new(CRASH_KERNEL)));
     let opened = path.map(|path| File::options().write(true).open(path));
     if let Some(Err(error)) = opened.map(|device| device?.write_all(b"V")) {
-        error!("the watchdog may cut the crash dump off, as it cannot be disarmed: {error}");
+        error!("the watchdog cannot be disarmed and may interrupt the crash dump: {error}");
     }
 }
 
@@ -150,15 +150,15 @@ impl Device {
         let timeout = match (on_disks, environment.get("SBD_WATCHDOG_TIMEOUT")) {
             (Some(timeout), _) => timeout,
             (None, Some(text)) => Duration::from_secs(text.trim().parse().with_context(|| {
-                format!("SBD_WATCHDOG_TIMEOUT is '{text}': write a number of seconds")
+                format!("SBD_WATCHDOG_TIMEOUT is '{text}': expected a number of seconds")
             })?),
             (None, None) => TIMEOUT,
         };
         if timeout < TIMEOUT_MIN {
             bail!(
-                "the timeout of the watchdog is {} s, but it is fed about once a second: set \
-                 SBD_WATCHDOG_TIMEOUT (or watchdog_timeout in corosync.conf), or that of the disks, \
-                 to at least {} s",
+                "the watchdog timeout is {} s, but the watchdog is fed about once a second: set \
+                 SBD_WATCHDOG_TIMEOUT (or watchdog_timeout in corosync.conf), or the disks' watchdog \
+                 timeout, to at least {} s",
                 timeout.as_secs(),
                 TIMEOUT_MIN.as_secs()
             );
@@ -167,7 +167,8 @@ impl Device {
         // The watchdog would reset the machine that this and other containers run on.
         if host::is_container() {
             warn!(
-                "{} is not used: it would restart the whole machine, and this is a container",
+                "not using {}: the daemon runs in a container, and the watchdog would reset the whole \
+                 machine",
                 path.display()
             );
             return Ok(None);
@@ -196,7 +197,7 @@ impl Device {
         let Device { path, timeout, flushes } = self;
         let name = path.display().to_string();
         let device = File::options().write(true).open(path).with_context(|| {
-            format!("cannot open the watchdog {name}; another program, such as sbd, may use it")
+            format!("cannot open the watchdog {name}; another program, such as sbd, may be using it")
         })?;
         let mut watchdog = Armed {
             device,
@@ -217,8 +218,8 @@ impl Device {
         if seconds > wanted {
             watchdog.disarm();
             bail!(
-                "{} restarts this host only after {seconds} s: set SBD_WATCHDOG_TIMEOUT (or \
-                 watchdog_timeout in corosync.conf) to that",
+                "{} resets this host only after {seconds} s: set SBD_WATCHDOG_TIMEOUT (or watchdog_timeout \
+                 in corosync.conf) to that value",
                 watchdog.name
             );
         }
@@ -341,8 +342,8 @@ impl Armed {
             // Do not warn about the brief pause of a normal membership change.
             if unfed >= UNFED_LOGGED && !std::mem::replace(&mut self.is_logged, true) {
                 warn!(
-                    "{} restarts this host in {} s unless the node finds the others again or stops \
-                     everything: it has no quorum, or cannot be fenced by disk",
+                    "{} will restart this host in {} s unless the node rejoins the other nodes or stops \
+                     all resources: the node has no quorum, or cannot be fenced by disk",
                     self.name,
                     self.timeout.saturating_sub(unfed).as_secs()
                 );

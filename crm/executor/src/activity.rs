@@ -77,7 +77,7 @@ impl Activity {
     fn refused_stop(&self, operation: &Operation, outcome: Outcome) -> Outcome {
         let resource = &operation.resource;
         let why = match outcome.reason.as_str() {
-            "" => format!("its agent answers {}", outcome.code),
+            "" => format!("its agent returned {}", outcome.code),
             reason => reason.to_owned(),
         };
         if self.0.contains_key(resource) {
@@ -87,7 +87,7 @@ impl Activity {
             );
             return Outcome { reason, ..outcome };
         }
-        let reason = format!("nothing of {resource} runs on this node: {why}");
+        let reason = format!("{resource} is not running on this node: {why}");
         Outcome { status: Status::Done, code: code::OK, reason, ..outcome }
     }
 }

@@ -14,7 +14,7 @@ impl Agent {
         }
         let names = [Some(&self.class), self.provider.as_ref(), Some(&self.name)];
         let impossible = names.into_iter().flatten().find(|name| !self.is_possible(name))?;
-        Some(format!("{self} cannot be an agent: '{impossible}' is not a possible name"))
+        Some(format!("{self} is not a valid agent: '{impossible}' is not a valid name"))
     }
 
     /// Whether this is the agent of remote node connections.

@@ -218,7 +218,7 @@ impl Executor {
             let outcome = match last {
                 Some((_, code)) => Outcome::broken(Status::Cancelled, code, ""),
                 None => {
-                    let reason = "it was ended before its first result";
+                    let reason = "cancelled before its first result";
                     Outcome::broken(Status::Cancelled, code::ERROR, reason)
                 }
             };
@@ -257,7 +257,7 @@ impl Executor {
             let ended: VecDeque<Job> = ended;
             for job in ended.into_iter().filter(|job| job.operation.interval_ms == 0) {
                 known = Some(job.operation.clone());
-                self.unbegun(now, job, Status::Cancelled, "it was cancelled before it began");
+                self.unbegun(now, job, Status::Cancelled, "cancelled before it started");
             }
         }
         self.effects.push_back(Effect::Cancelled { operation: known, tag });
@@ -332,7 +332,7 @@ impl Executor {
             let run = current.id;
             let operation = &current.job.operation;
             let unended = operation.may_activate().then(|| (run, operation.resource.clone()));
-            let reason = "the agent could not be ended";
+            let reason = "the agent could not be terminated";
             let outcome = Outcome::broken(Status::TimedOut, code::ERROR, reason);
             self.finished(now, run, outcome);
             self.unended.extend(unended);
@@ -403,7 +403,7 @@ impl Executor {
         } else if matches!(operation.action.as_str(), "stop" | "demote")
             && self.unended.values().any(|resource| *resource == operation.resource)
         {
-            let reason = "an earlier agent could not be ended and may still activate the resource";
+            let reason = "an earlier agent could not be terminated and may still activate the resource";
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else {
             outcome

@@ -185,8 +185,8 @@ impl Started {
                         Status::Error,
                         code::ERROR,
                         format!(
-                            "{} was started here with other parameters and has not been stopped \
-                             since; stop it first",
+                            "{} was started here with different parameters and has not been stopped since; \
+                             stop it first",
                             operation.resource
                         ),
                     ));
@@ -200,8 +200,8 @@ impl Started {
                 Status::Error,
                 code::ERROR,
                 format!(
-                    "the parameters of {} were changed since it was started: it has to be stopped \
-                     and started instead of migrated",
+                    "the parameters of {} changed after it was started: it must be restarted instead of \
+                     migrated",
                     operation.resource
                 ),
             )),

@@ -75,9 +75,9 @@ pub fn audit(
     if !site.enabled {
         return vec![Finding {
             severity: Severity::Error,
-            what: "no node is ever fenced".to_owned(),
-            why: "fencing-enabled is false; a lost node that still runs would write to data that \
-                  others use by then"
+            what: "fencing is disabled".to_owned(),
+            why: "fencing-enabled is false; a lost node that is still running could write to data that \
+                other nodes have taken over"
                 .to_owned(),
             remedy: "configure fence devices, then run 'systole property set fencing-enabled=true'"
                 .to_owned(),
@@ -129,7 +129,7 @@ impl<'a> Audit<'a> {
     /// Reports configuration that is never used.
     fn unused(&mut self) {
         for flaw in self.config.flaws() {
-            let why = "what is written is not what happens when a node has to be fenced".to_owned();
+            let why = "fencing will not behave as configured".to_owned();
             self.add(Severity::Warning, flaw, why, "correct the configuration, or remove it");
         }
         let names = || {
@@ -147,7 +147,7 @@ impl<'a> Audit<'a> {
         let nodes: Vec<&str> = names().collect();
         let why = format!("the nodes are {}", nodes.join(", "));
         for (device, hosts) in unknown {
-            let what = format!("the fence device {device} names unknown nodes: {hosts}");
+            let what = format!("the fence device {device} lists unknown nodes: {hosts}");
             let remedy = "correct pcmk_host_list or pcmk_host_map of the device";
             self.add(Severity::Warning, what, why.clone(), remedy);
         }
@@ -172,16 +172,16 @@ impl<'a> Audit<'a> {
                 self.add(
                     Severity::Error,
                     format!("node {target} cannot be fenced"),
-                    format!("{why}; if it fails, its resources stay where they are"),
-                    "create a device for it with 'systole stonith create', or add it to the \
-                     pcmk_host_list or pcmk_host_map of one",
+                    format!("{why}; if the node fails, its resources will not be recovered"),
+                    "create a device for it with 'systole stonith create', or add it to the pcmk_host_list \
+                     or pcmk_host_map of an existing device",
                 );
             } else if !together && !unable.is_empty() {
                 self.add(
                     Severity::Error,
                     format!("node {target} cannot be fenced"),
-                    "location constraints keep all other nodes from using its devices, or these \
-                     work on the node itself only"
+                    "location constraints prevent all other nodes from using its devices, or the devices \
+                     work only on the node itself"
                         .to_owned(),
                     "allow other nodes to use the devices",
                 );
@@ -192,7 +192,7 @@ impl<'a> Audit<'a> {
                         "node {target} cannot be fenced if only {} is left",
                         unable.join(" or ")
                     ),
-                    "location constraints keep that node from using a device that is needed"
+                    "location constraints prevent that node from using a required device"
                         .to_owned(),
                     "remove the constraint, unless the node really cannot reach the device",
                 );
@@ -211,8 +211,8 @@ impl<'a> Audit<'a> {
                         Severity::Error,
                         format!("node {} would have to fence itself", target.name),
                         format!(
-                            "{address} in the device {id} is the address of the node, which no \
-                             longer answers when it has to be fenced"
+                            "{address} in the device {id} is the node's own address, which will be \
+                             unreachable when the node must be fenced"
                         ),
                         "use the address of its BMC, PDU or hypervisor",
                     );
@@ -229,7 +229,7 @@ impl<'a> Audit<'a> {
                             "{address} in the device {id} is the address of node {}",
                             host.name
                         ),
-                        "use a device that does not depend on a node of the cluster",
+                        "use a device that does not depend on a cluster node",
                     );
                 }
             }
@@ -240,11 +240,11 @@ impl<'a> Audit<'a> {
             if let Some((resource, _)) = served {
                 self.add(
                     Severity::Error,
-                    format!("the fence device {} and {resource} wait for each other", device.id),
+                    format!("the fence device {} and {resource} depend on each other", device.id),
                     format!(
                         "the device is reached through {address}, which the cluster provides as \
-                         {resource}: if the node that has it is lost, it cannot be started \
-                         elsewhere before the fence, and the fence needs it"
+                         {resource}: if the node that runs this resource is lost, recovering the resource \
+                         requires fencing, and fencing requires the resource"
                     ),
                     "use an address that does not depend on the cluster",
                 );
@@ -264,7 +264,7 @@ impl<'a> Audit<'a> {
                 self.add(
                     Severity::Warning,
                     format!(
-                        "the fence of node {} may begin only after {} s",
+                        "fencing of node {} may be delayed by {} s",
                         target.name,
                         all.as_secs()
                     ),
@@ -288,9 +288,9 @@ impl<'a> Audit<'a> {
         if !self.site.wait_for_all {
             self.add(
                 Severity::Error,
-                format!("nodes {} and {} may fence each other without end", a.name, b.name),
-                "with two_node and without wait_for_all, a node that was fenced and starts without \
-                 contact has quorum and fences the other one"
+                format!("nodes {} and {} may fence each other in a loop", a.name, b.name),
+                "with two_node and without wait_for_all, a fenced node that restarts without reaching its \
+                 peer has quorum and fences the peer"
                     .to_owned(),
                 "remove 'wait_for_all: 0' from the quorum section of corosync.conf",
             );
@@ -310,9 +310,9 @@ impl<'a> Audit<'a> {
         if first == second && !is_random && !by_id && !by_priority {
             self.add(
                 Severity::Warning,
-                format!("nodes {} and {} may switch each other off", a.name, b.name),
-                "when they lose contact, both have quorum and fence the other one at the same time, \
-                 as their delays are the same"
+                format!("nodes {} and {} may power each other off (fence race)", a.name, b.name),
+                "when they lose contact, both have quorum and fence each other at the same time because \
+                 their delays are equal"
                     .to_owned(),
                 "set pcmk_delay_base=5s for the device of the node that should survive, or remove \
                  priority-fencing-delay, and pcmk_delay_base and pcmk_delay_max from all devices",
@@ -363,8 +363,8 @@ impl<'a> Audit<'a> {
             });
         let why = match shared {
             true => {
-                "it carries all messages of the cluster as well: the failure that makes a fence \
-                 necessary also prevents it"
+                "this network also carries all cluster traffic, so the failure that requires fencing also \
+                 prevents it"
             }
             false => "all of their fence devices are in this network",
         };

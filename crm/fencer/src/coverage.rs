@@ -90,7 +90,7 @@ impl Fencer {
         };
         let covers = match (query.check, result) {
             (HostCheck::Status, Err(failure)) if failure.code != Some(STATUS_OFF) => {
-                Err(format!("it does not say whether {} is on: {}", query.target, failure.reason))
+                Err(format!("cannot query the power state of {}: {}", query.target, failure.reason))
             }
             (HostCheck::Status, _) => {
                 self.listed.entry(device.id.clone()).or_default().push(query.target.clone());
@@ -108,7 +108,7 @@ impl Fencer {
                 if let Some(check) = other.filter(|_| failure.code.is_some()) {
                     return self.ask_device(Query { check, ..query }, &device);
                 }
-                Err(format!("it does not list the nodes that it can fence: {}", failure.reason))
+                Err(format!("fence agent action 'list' failed: {}", failure.reason))
             }
         };
         self.answer(query.id, query.device, covers);

@@ -163,11 +163,11 @@ impl Configuration {
         let missing = level.devices.iter().find(|id| !self.devices.contains_key(*id))?;
         let target = match &level.target {
             Target::Name(name) => format!("node {name}"),
-            Target::Pattern(pattern) => format!("nodes like '{pattern}'"),
+            Target::Pattern(pattern) => format!("nodes matching '{pattern}'"),
             Target::Attribute(name, value) => format!("nodes with {name}={value}"),
         };
         Some(format!(
-            "fencing level {} of {target} is not used: there is no fence device {missing}, or it is \
+            "fencing level {} of {target} is not used: the fence device {missing} does not exist or is \
              stopped",
             level.index
         ))

@@ -97,11 +97,13 @@ impl Fencer {
             .find(|member| self.expected_uuid(member).is_some_and(|uuid| reported.matches(uuid)));
         Some(match owner {
             Some(owner) => format!(
-                "it is the BMC of node {owner}, according to its system UUID: {WRONG_HOST}. Correct its address"
+                "the device is the BMC of node {owner}, according to its system UUID: {WRONG_HOST}. \
+                 Correct its address"
             ),
             None => format!(
-                "it reports the system UUID {reported}, but node {node} has {expected}: {WRONG_HOST}. Correct its \
-                 address; if that is right, set the node attribute {ATTRIBUTE} to the reported UUID"
+                "the device reports the system UUID {reported}, but node {node} has {expected}: \
+                 {WRONG_HOST}. Correct its address; if the address is correct, set the node attribute \
+                 {ATTRIBUTE} to the reported UUID"
             ),
         })
     }

@@ -311,7 +311,7 @@ impl Operation {
     /// Cancels the operation, unless an agent has already run for it.
     pub(crate) fn withdraw(&mut self) {
         if self.attempts == 0 && self.outcome.is_none() {
-            let text = "withdrawn before anything was done: it is not needed any more";
+            let text = "cancelled before any action was taken: fencing is no longer needed";
             self.outcome = Some(State::Failed(text.to_owned()));
         }
     }
@@ -332,8 +332,8 @@ impl Operation {
             if self.hears_dumps(&task.device) {
                 let target = &self.order.target;
                 self.said.push(format!(
-                    "{target} writes a crash dump, as {} has heard, so nothing else runs there any \
-                     more. Its power stays on, so that the dump is complete",
+                    "{target} is writing a crash dump, as reported by {}, so it no longer runs any \
+                     resources. It stays powered on so that the dump can complete",
                     task.device
                 ));
             }
@@ -341,7 +341,7 @@ impl Operation {
         };
         if self.order.if_missing && self.members.contains(&self.order.target) {
             // The target has rejoined; another attempt would restart it needlessly.
-            self.outcome = Some(State::Failed("it has returned".to_owned()));
+            self.outcome = Some(State::Failed("the node has rejoined".to_owned()));
             return;
         }
         if self.cause.is_none() || cause != Cause::Missing {
@@ -357,7 +357,7 @@ impl Operation {
             ));
         }
         if self.executors.is_empty() {
-            self.task_failed("it did not succeed");
+            self.task_failed("all attempts failed");
         }
     }
 
@@ -369,16 +369,16 @@ impl Operation {
     /// any host on the network, so they are trusted only for a lost node.
     fn writes_no_dump(&self) -> Option<&'static str> {
         if self.members.contains(&self.order.target) {
-            return Some("it is a member of the cluster");
+            return Some("it is a cluster member");
         }
-        self.is_off.then_some("it is off")
+        self.is_off.then_some("it is powered off")
     }
 
     /// Returns a failure if a device received a crash dump notification but the target has since rejoined.
     fn contradicts(&self, task: &Task) -> Option<AgentFailure> {
         let returned = self.members.contains(&self.order.target);
         let is_wrong = self.hears_dumps(&task.device) && returned;
-        is_wrong.then(|| "the node writes no crash dump, as it has returned".to_owned().into())
+        is_wrong.then(|| "the node has rejoined, so it is not writing a crash dump".to_owned().into())
     }
 
     fn task_done(&mut self) {
@@ -398,7 +398,7 @@ impl Operation {
         }
         if level.tasks.is_empty() {
             // On this result, the target's resources are started elsewhere.
-            assert!(self.attempts > 0, "a fence is confirmed although no agent was run for it");
+            assert!(self.attempts > 0, "fencing was confirmed although no agent was run");
             self.outcome = Some(State::Done);
             self.level_ended();
         }
@@ -471,7 +471,7 @@ impl Operation {
                 if run.deadline > now {
                     return Step::Wait;
                 }
-                let reason = format!("no answer from node {}", run.executor);
+                let reason = format!("no response from node {}", run.executor);
                 let failure = AgentFailure { code: None, cause: Cause::TimedOut, reason };
                 self.ran(now, run.attempt, Some(failure));
                 continue;
@@ -519,7 +519,7 @@ impl Operation {
         while let Some(question) = self.questions.get_mut(at) {
             let device = question.device.clone();
             if let Some((executor, _)) = question.asking.take_if(|(_, until)| *until <= now) {
-                self.note(format!("{device}: no answer from node {executor}"));
+                self.note(format!("{device}: no response from node {executor}"));
             } else if question.asking.is_some() || ready && question.asked {
                 at += 1;
             } else if let Some(executor) = question.executors.pop_front() {
@@ -549,7 +549,7 @@ impl Operation {
             }
             None if task.configured_as != *action => {
                 self.said.push(format!(
-                    "{id} switches {target} off, and on again after the fence has ended"
+                    "{id} will power {target} off, and on again after fencing completes"
                 ));
             }
             None if self.order.action == "reboot" && action == "off" => {
@@ -634,8 +634,8 @@ impl Operation {
         if self.errors.is_empty() {
             let Order { target, action, .. } = &self.order;
             return format!(
-                "no configured device can do '{action}' for node {target}: add one, or name the \
-                 node in the pcmk_host_list or pcmk_host_map of one"
+                "no configured device can perform '{action}' for node {target}: add a device, or add the \
+                 node to the pcmk_host_list or pcmk_host_map of an existing one"
             );
         }
         self.errors.join("; ")
@@ -680,16 +680,16 @@ impl Operation {
         let (id, target) = (&device.id, &self.order.target);
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
             return format!(
-                "'{action}' of {id} works on node {target} itself only, which is not a member or \
-                 may not use the device"
+                "'{action}' of {id} must run on node {target} itself, which is not a member or is not \
+                 allowed to use the device"
             );
         }
         if self.members.iter().any(|member| member != target) {
-            return format!("location constraints keep all members from using {id}");
+            return format!("location constraints prevent all members from using {id}");
         }
         format!(
-            "no other node is there to run {id}, and a node that cuts its own power cannot switch \
-             it on again"
+            "no other node is available to run {id}, and a node that powers itself off cannot power itself \
+             on again"
         )
     }
 
@@ -726,7 +726,7 @@ impl Operation {
             let listener = devices.iter().find(|device| self.hears_dumps(device));
             if let (Some(device), Some(why)) = (listener, silent) {
                 let target = &self.order.target;
-                let text = format!("{device} is not used: {target} writes no crash dump, as {why}");
+                let text = format!("skipping {device}: {target} is not writing a crash dump, because {why}");
                 self.said.push(text.clone());
                 self.note(text);
                 continue;

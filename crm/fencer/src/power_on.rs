@@ -195,7 +195,7 @@ impl Fencer {
             }),
             State::Done | State::Pending => {
                 self.effects
-                    .push_back(Effect::Log(format!("{device} has powered {target} on again")));
+                    .push_back(Effect::Log(format!("{device} powered {target} on again")));
                 Message::PoweredOn { target, device }
             }
         };

@@ -154,7 +154,7 @@ impl fmt::Display for Verdict {
         let remedy = "Check the power, the network and the parameters of the device, such as its \
                       password ('systole resource update')";
         match state {
-            Ready::Unknown => write!(f, "{node}: {them} fence devices have yet to be verified"),
+            Ready::Unknown => write!(f, "{node}: {them} fence devices have not been verified yet"),
             Ready::Yes => write!(f, "{node} can be fenced: {them} devices work"),
             Ready::Reduced => write!(
                 f,
@@ -296,7 +296,7 @@ impl Evidence<'_> {
         let agent = self.agents.get(&device.agent);
         let mut users = self.members.iter().filter(|m| device.serves(m, node, agent)).peekable();
         if users.peek().is_none() {
-            out.note(Some(&device.id), None, "no other member may use it");
+            out.note(Some(&device.id), None, "no other member is allowed to use the device");
             return Works::No;
         }
         if device.agent == WATCHDOG_AGENT {

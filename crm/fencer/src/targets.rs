@@ -80,7 +80,7 @@ impl SharedTarget {
     pub fn consequence(&self) -> String {
         let [first, second] = &self.devices;
         let devices = if first == second { first.clone() } else { format!("{first} or {second}") };
-        format!("{devices} would switch off the wrong node and confirm the fence")
+        format!("{devices} would power off the wrong node and report success")
     }
 }
 

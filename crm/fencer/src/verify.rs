@@ -332,7 +332,7 @@ impl Fencer {
             // Do not retry.
             task.failures = FAILURES;
         }
-        let reason = "its agent hangs and cannot be ended".to_owned();
+        let reason = "its agent is hung and cannot be terminated".to_owned();
         self.conclude(now, key, &device, Err(reason.into()));
     }
 
@@ -470,8 +470,8 @@ impl Fencer {
             // For an unfencing device, "off" only means that the node has no storage access.
             Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
             Some(node) if self.members.contains(node) => Some(format!(
-                "it says that node {node} is off, which is up: {WRONG_HOST}. Correct \
-                 its address, pcmk_host_list or pcmk_host_map"
+                "the device reports that node {node} is off, but the node is up: {WRONG_HOST}. Correct its \
+                 address, pcmk_host_list or pcmk_host_map"
             )),
             Some(_) => None,
             None => Some(failure.reason.chars().take(REASON_MAX).collect()),

@@ -38,8 +38,8 @@ impl Configuration {
         let flaws = self.usable_levels(target, agents).map(|(_, flaws)| flaws.join("; "));
         let reason = match self.devices.values().any(Device::hears_dumps) {
             true => {
-                "fence_kdump only helps a node that writes a crash dump: for all other failures, a \
-                 device that switches the node off has to have a level of its own"
+                "fence_kdump works only for a node that is writing a crash dump: for all other failures, \
+                 add a separate fencing level with a device that powers the node off"
             }
             false => "no fence device covers this node",
         };

@@ -43,8 +43,8 @@ pub enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Reason::TimeOver => "it had not returned in time",
-            Reason::PowerOff => "its fence device said that it was off",
+            Reason::TimeOver => "it did not return in time",
+            Reason::PowerOff => "its fence device reported that it was off",
         })
     }
 }
@@ -57,10 +57,10 @@ impl Absence {
             format!("after {}.{} s", tenths / 10, tenths % 10)
         };
         let given_up = self.given_up.as_ref().map(|GivenUp { at_ms, by, reason }| {
-            format!("{by} gave it up {}, because {reason}", after(*at_ms))
+            format!("{by} declared it lost {}, because {reason}", after(*at_ms))
         });
-        let fenced = self.fenced_ms.map(|at| format!("its fence was confirmed {}", after(at)));
-        let back = self.back_ms.map(|at| format!("it was back {}", after(at)));
+        let fenced = self.fenced_ms.map(|at| format!("fencing was confirmed {}", after(at)));
+        let back = self.back_ms.map(|at| format!("it rejoined {}", after(at)));
         [given_up, fenced, back].into_iter().flatten().collect()
     }
 }
@@ -73,7 +73,7 @@ impl fmt::Display for Absence {
         self.events().iter().try_for_each(|event| write!(f, "; {event}"))?;
         match self.back_ms {
             Some(_) => Ok(()),
-            None => f.write_str("; it is not back yet"),
+            None => f.write_str("; it has not rejoined yet"),
         }
     }
 }

@@ -29,7 +29,7 @@ impl Client {
         }
         match self.ask(&Request::AwaitIdle { timeout_ms }) {
             Ok(Response::Idle(idle)) => Ok(idle),
-            Ok(other) => Err(Error::Protocol(format!("an unexpected answer: {other:?}"))),
+            Ok(other) => Err(Error::Protocol(format!("unexpected response: {other:?}"))),
             // Too many waiters, or the connection of a remote node is moving.
             Err(Error::Failed { code: exit::BUSY | exit::DISCONNECT | exit::TIMEOUT, reason }) => {
                 Ok(Idle::Busy(reason))

@@ -67,23 +67,21 @@ pub enum Error {
         reason: String,
     },
     /// The connection broke.
-    #[error("the connection to the cluster daemon broke: {0}")]
+    #[error("lost the connection to the cluster daemon: {0}")]
     Broken(#[from] io::Error),
     /// The request timed out.
     #[error(
-        "the cluster daemon on this node has not answered within {0} s: it may be waiting for \
-         other nodes or a disk, or be overloaded; see 'systole status' and its log. What was \
-         asked for may still be done"
+        "the cluster daemon on this node did not respond within {0} s: it may be waiting for other nodes \
+         or a disk, or be overloaded; see 'systole status' and its log. The request may still take effect"
     )]
     TimedOut(u64),
     /// The message is malformed.
-    #[error("the cluster daemon speaks another protocol: {0}")]
+    #[error("the cluster daemon uses an incompatible protocol: {0}")]
     Protocol(String),
     /// The peer runs an incompatible release.
     #[error(
-        "this tool and the cluster daemon on this node are of different releases, which do not \
-         understand each other ({ours} of their protocol here, {0} at the other end): restart the \
-         daemon, so that it runs the installed release",
+        "this tool and the cluster daemon on this node are from incompatible releases (protocol {ours} \
+         here, {0} at the other end): restart the daemon so that it runs the installed release",
         ours = PROTOCOL
     )]
     Release(Versions),
@@ -130,7 +128,7 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, Error> {
 /// If the sender's release is incompatible, or the message is malformed.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let [lowest, highest, message @ ..] = body else {
-        return Err(Error::Protocol(format!("a frame of {} bytes", body.len())));
+        return Err(Error::Protocol(format!("a frame of {} bytes is too short", body.len())));
     };
     // Earlier releases sent one version, 2, and then the message.
     if *lowest <= 2 {
@@ -279,7 +277,7 @@ impl Client {
         self.stream.read_exact(&mut length).map_err(|error| self.broken(error))?;
         let length = u32::from_le_bytes(length) as usize;
         if length > FRAME_MAX {
-            return Err(Error::Protocol(format!("a frame of {length} bytes")));
+            return Err(Error::Protocol(format!("a frame of {length} bytes is too large")));
         }
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body).map_err(|error| self.broken(error))?;

@@ -42,9 +42,9 @@ fn pong_of(node: &str, response: Response) -> Result<Pong, Error> {
             Ok(Pong { node: node.to_owned(), state: None })
         }
         Response::Log(_) => {
-            Err(Error::Failed { code: exit::TIMEOUT, reason: format!("{node} has not answered") })
+            Err(Error::Failed { code: exit::TIMEOUT, reason: format!("{node} did not respond") })
         }
-        other => Err(Error::Protocol(format!("an unexpected answer: {other:?}"))),
+        other => Err(Error::Protocol(format!("unexpected response: {other:?}"))),
     }
 }
 

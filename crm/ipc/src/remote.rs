@@ -102,7 +102,7 @@ fn read<T, I: Iterator<Item = Result<T, E>>, E: std::fmt::Display>(
     let parts = parts(path).and_then(Iterator::collect::<Result<Vec<T>, E>>);
     match parts {
         Ok(parts) if parts.is_empty() => {
-            Err(format!("{}: there is nothing of the kind in it", path.display()))
+            Err(format!("{}: the file contains no PEM data of the expected type", path.display()))
         }
         Ok(parts) => Ok(parts),
         Err(error) => Err(format!("{}: {error}", path.display())),

@@ -144,7 +144,7 @@ pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::KeepStarted { resource, with } => {
             if let Err(error) = driver.keep_started(&resource, with) {
                 let text = format!(
-                    "the record of what {resource} was started with is out of date: {error}"
+                    "the recorded start parameters of {resource} are out of date: {error}"
                 );
                 driver.log(Level::Error, text);
             }
@@ -204,7 +204,7 @@ fn run_agent(
         return None;
     };
     let reason =
-        format!("{} is not started: no record of it can be kept: {error}", operation.resource);
+        format!("not starting {}: cannot record its start parameters: {error}", operation.resource);
     let outcome = Outcome::broken(Status::Error, code::ERROR, reason);
     Some(Input::AgentFinished { run, outcome })
 }

@@ -444,8 +444,8 @@ impl Node {
             // or a node's history. If another node is the DC, it plans without them.
             Ok(bytes) if bytes.len() > MESSAGE_MAX => {
                 let text = format!(
-                    "a message of {} bytes is not sent: the ring takes {MESSAGE_MAX} at most. Plans \
-                     and other work that need it wait until the membership changes: shorten node \
+                    "cannot send a message of {} bytes: the ring's limit is {MESSAGE_MAX}. Scheduling and \
+                     other work that depends on it is blocked until the membership changes: shorten node \
                      attributes or clean up failed resources, then restart this daemon",
                     bytes.len()
                 );
@@ -608,7 +608,7 @@ impl Node {
             Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
-                let text = format!("a message of node {name} cannot be read: {error}");
+                let text = format!("cannot decode a message from node {name}: {error}");
                 self.effects.push_back(Effect::Log(Level::Error, text));
             }
         }

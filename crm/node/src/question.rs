@@ -79,8 +79,8 @@ impl Question {
             Asked::Act(_) => Outcome::Reply(Response::Failed {
                 code: exit::INSUFFICIENT_PRIVILEGES,
                 reason: format!(
-                    "user {} may not do that: it needs an access rule (acl_permission) that allows \
-                     to write the part of the status that this changes",
+                    "user {} is not permitted to make this request: it requires an ACL (acl_permission) \
+                     that grants write access to the affected part of the status section",
                     who.user
                 ),
             }),

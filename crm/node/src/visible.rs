@@ -55,7 +55,7 @@ fn hide_in(view: &AclView, record: &mut Record) {
     record.executor = record.executor.take().filter(|name| view.sees_node(name));
     // The reason names devices and nodes, and quotes their output.
     if let State::Failed(reason) = &mut record.state {
-        *reason = "the reason is not for everybody".to_owned();
+        *reason = "the reason is hidden by ACLs".to_owned();
     }
     for name in [&mut record.id.owner, &mut record.id.asked_by] {
         if !view.sees_node(name) {

@@ -13,20 +13,20 @@ const VERSION: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The data does not start with a frame header.
-    #[error("it does not speak the protocol of Pacemaker Remote")]
+    #[error("the peer does not use the Pacemaker Remote protocol")]
     Foreign,
     /// The frame is larger than the receiver accepts.
-    #[error("it sent a message of {bytes} bytes, and {limit} are accepted")]
+    #[error("the peer sent a message of {bytes} bytes, but the limit is {limit}")]
     TooLarge {
         /// The size according to the header.
         bytes: u32,
         limit: u32,
     },
     /// The payload is compressed.
-    #[error("it sent a compressed message, which is not supported")]
+    #[error("the peer sent a compressed message, which is not supported")]
     Compressed,
     /// The header fields are inconsistent.
-    #[error("it sent a message whose header contradicts itself")]
+    #[error("the peer sent a message with an inconsistent header")]
     Contradictory,
 }
 

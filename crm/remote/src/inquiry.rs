@@ -80,7 +80,7 @@ impl Inquiry {
         match request {
             Request::UpdateAttributes(updates) => {
                 if updates.iter().any(|update| update.utilization) {
-                    return refused("Pacemaker's attribute manager has no capacities");
+                    return refused("Pacemaker's attribute manager does not support utilization attributes");
                 }
                 let requests = updates.into_iter().map(|mut update| {
                     update.node = or_here(update.node);
@@ -129,7 +129,7 @@ impl Inquiry {
                 self.stage = Stage::Ping(node.clone());
                 ask_controller(controller::Command::Ping { node: Some(node) })
             }
-            _ => refused("only attributes, the CIB and the state of the cluster are within reach"),
+            _ => refused("only attributes, the CIB and the cluster status are accessible"),
         }
     }
 
@@ -198,7 +198,7 @@ impl Inquiry {
         match (stage, answer) {
             (Stage::Name(request), controller::Answer::Node { node, .. }) => {
                 if node.name.is_empty() {
-                    return refused("the cluster does not tell the name of this node");
+                    return refused("the cluster did not report the name of this node");
                 }
                 self.node = Some(node.name);
                 self.start(request)
@@ -305,7 +305,7 @@ fn refused(reason: &str) -> Step {
 }
 
 fn misunderstood() -> Step {
-    let reason = "the cluster's answer was not understood; its release may be too new".to_owned();
+    let reason = "cannot parse the cluster's response; its release may be too new".to_owned();
     Step::Done(Response::Failed { code: 76, reason })
 }
 

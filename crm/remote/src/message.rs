@@ -13,10 +13,10 @@ pub use proxy::Proxied;
 /// A message parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    #[error("it sent a message that is not XML ({0})")]
+    #[error("the peer sent a message that is not XML ({0})")]
     NotXml(#[from] cib_xml::ParseError),
     /// An attribute is missing or is not a valid number.
-    #[error("it sent a message <{element}> without a valid {attribute}")]
+    #[error("the peer sent a message <{element}> without a valid {attribute}")]
     Attribute { element: String, attribute: &'static str },
 }
 

@@ -220,10 +220,10 @@ impl Service {
         }
         match self.ending {
             Some(Ending::Asked { until }) if until <= now => {
-                self.exit("the cluster did not answer the request to stop the resources here");
+                self.exit("the cluster did not respond to the request to stop this node's resources");
             }
             Some(Ending::Allowed { until }) if until <= now => {
-                self.exit("the cluster has not stopped the resources of this node in time");
+                self.exit("the cluster did not stop this node's resources in time");
             }
             _ => {}
         }
@@ -305,8 +305,7 @@ impl Service {
         let major = |version: &str| version.split('.').next().map(str::to_owned);
         if major(protocol) != major(PROTOCOL) {
             let text = format!(
-                "a cluster that speaks version {protocol} of the protocol is refused: this node \
-                 speaks {PROTOCOL}"
+                "refused a cluster with protocol version {protocol}: this node uses {PROTOCOL}"
             );
             self.effects.push_back(Effect::Error(text));
             return (-errno::PROTO, body);
@@ -316,7 +315,7 @@ impl Service {
             let others = self.clients.values_mut().filter(|client| client.serves_tools);
             others.for_each(|client| client.until = client.until.or(until));
             self.about_node.clear();
-            self.effects.push_back(Effect::Log(format!("a cluster has connected ({name})")));
+            self.effects.push_back(Effect::Log(format!("a cluster connected ({name})")));
             self.tell_all(&Notice::NewClient);
         }
         let name = if name.is_empty() { "unnamed".to_owned() } else { name };
@@ -327,7 +326,7 @@ impl Service {
     fn disconnected(&mut self, now: Instant, connection: Connection) {
         let Some(client) = self.clients.remove(&connection) else { return };
         if client.serves_tools {
-            let text = format!("a cluster has disconnected ({})", client.name);
+            let text = format!("a cluster disconnected ({})", client.name);
             self.effects.push_back(Effect::Log(text));
         }
         if self.clients.values().all(|client| client.name.is_empty()) {
@@ -344,11 +343,11 @@ impl Service {
         match (proxied, self.ending) {
             (Proxied::ShutdownAck, Some(Ending::Asked { .. })) => {
                 self.ending = Some(Ending::Allowed { until: now + LEAVE_TIME });
-                let text = "the cluster stops the resources of this node".to_owned();
+                let text = "the cluster is stopping this node's resources".to_owned();
                 self.effects.push_back(Effect::Log(text));
             }
             (Proxied::ShutdownNack, Some(Ending::Asked { .. })) => {
-                self.exit("the cluster does not manage this node at present");
+                self.exit("the cluster is not currently managing this node");
             }
             (Proxied::ShutdownAck | Proxied::ShutdownNack, _) => {}
             (proxied, _) => self.effects.push_back(Effect::Proxied(proxied)),
@@ -370,7 +369,7 @@ impl Service {
 
     /// Exits although resources may still be running.
     fn exit(&mut self, why: &str) {
-        let text = format!("{why}: ending; its resources go on running");
+        let text = format!("{why}: exiting and leaving resources running");
         self.effects.push_back(Effect::Error(text));
         self.effects.push_back(Effect::Exit { may_restart: true });
     }
@@ -383,9 +382,8 @@ impl Service {
             return;
         }
         self.ending = Some(Ending::Unfit);
-        let text = "the cluster has stonith-watchdog-timeout, but no watchdog restarts this node: \
-                    its resources are stopped, and the daemon ends. Configure a fence device for \
-                    this node, or remove that option";
+        let text = "the cluster sets stonith-watchdog-timeout, but this node has no watchdog: stopping its \
+            resources and exiting. Configure a fence device for this node, or remove that option";
         self.effects.push_back(Effect::Error(text.to_owned()));
         let added = self.about_node.clone();
         self.execute(now, crm_executor::Input::StopAll { added });

@@ -103,13 +103,13 @@ impl fmt::Display for Objection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Objection::Held(hold) => {
-                write!(f, "{hold}; 'systole resource release {}' ends that", hold.resource)
+                write!(f, "{hold}; run 'systole resource release {}' to release the hold", hold.resource)
             }
             Objection::TooFew { resource, left, min, .. } => {
                 let of = if *left == 1 { "instance" } else { "instances" };
                 write!(
                     f,
-                    "{left} {of} of {resource} would go on running, and {MIN_RUNNING} is {min}"
+                    "{left} {of} of {resource} would remain running, but {MIN_RUNNING} is {min}"
                 )
             }
         }
@@ -168,8 +168,8 @@ pub fn unreadable(view: &Overview, now: Time) -> Vec<String> {
             let Some(id) = name.strip_prefix(HOLD) else { continue };
             if is_resource(id) && Hold::read(id, &node.name, value, now).is_none() {
                 found.push(format!(
-                    "The attribute {name} of node {} has no effect: it has to begin with the time when the hold \
-                     ends, a week ahead at most, such as 2026-01-31T12:00:00Z.",
+                    "The attribute {name} of node {} has no effect: it must begin with the hold's expiry \
+                     time, at most one week ahead, such as 2026-01-31T12:00:00Z.",
                     node.name
                 ));
             }

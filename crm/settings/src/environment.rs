@@ -69,7 +69,7 @@ impl Values {
             Values::Any => return None,
             Values::Bool => (parse_bool(value).is_some(), "yes or no".to_owned()),
             Values::Count | Values::Seconds => {
-                (value.trim().parse::<u32>().is_ok(), "a number that is not negative".to_owned())
+                (value.trim().parse::<u32>().is_ok(), "a non-negative number".to_owned())
             }
             Values::Port => {
                 let is_port = value.trim().parse::<u16>().is_ok_and(|port| port > 0);
@@ -113,39 +113,39 @@ const PRIORITIES: Values = Values::OneOf(&[
 const PANIC_ACTIONS: Values =
     Values::OneOf(&["reboot", "off", "crash", "sync-reboot", "sync-off", "sync-crash"]);
 
-const OWN_SBD: &str = "the cluster's daemon watches the disks itself";
+const OWN_SBD: &str = "the cluster daemon monitors the SBD disks itself";
 const NO_PLACES: &str = "set SYSTOLE_LOG to a filter, such as 'crm_daemon=debug'";
-const FOR_DEVELOPERS: &str = "it is for developers of Pacemaker";
-const OWN_IPC: &str = "programs reach the daemon by its socket";
+const FOR_DEVELOPERS: &str = "it is intended for Pacemaker developers";
+const OWN_IPC: &str = "clients connect to the daemon through its socket";
 
 /// All known variables. See Pacemaker Explained, "Local Options", and sbd(8).
 pub const VARIABLES: &[Variable] = &[
     variable(
         "PCMK_logfile",
         "/var/log/pacemaker/pacemaker.log",
-        "The cluster's log; none for no file",
+        "Path of the cluster log file; none to disable it",
     ),
     variable(
         "PCMK_logfile_mode",
         "0640",
-        "The permissions of that file; only stricter ones are possible",
+        "Permissions of the log file; they can only be made stricter",
     )
     .with(Values::Mode),
     variable(
         "PCMK_logfacility",
         "daemon",
-        "The facility of messages in the system log; none for none there",
+        "Syslog facility; none to disable syslog",
     )
     .with(FACILITIES),
-    variable("PCMK_logpriority", "notice", "The least important messages for the system log")
+    variable("PCMK_logpriority", "notice", "Minimum severity of messages sent to syslog")
         .with(PRIORITIES),
-    variable("PCMK_debug", "no", "Whether to log details as well"),
-    variable("PCMK_stderr", "", "Whether to log to the standard error").with(Values::Bool),
+    variable("PCMK_debug", "no", "Whether to enable debug logging"),
+    variable("PCMK_stderr", "", "Whether to log to standard error").with(Values::Bool),
     variable(
         "PCMK_panic_action",
         "reboot",
-        "How a node takes its host down, as for fencing-reaction=panic; with sync-, files are \
-         written before",
+        "Self-fencing action, as for fencing-reaction=panic; with the prefix sync-, file systems are \
+         synced first",
     )
     .with(PANIC_ACTIONS),
     variable("PCMK_fail_fast", "no", "Whether to restart the host if the daemon crashes")
@@ -153,19 +153,19 @@ pub const VARIABLES: &[Variable] = &[
     variable(
         "PCMK_node_start_state",
         "default",
-        "The state in which the node joins; by default the one that it had",
+        "State in which the node joins; defaults to its previous state",
     )
     .with(Values::OneOf(&["default", "online", "standby"])),
     variable(
         "PCMK_node_action_limit",
         "",
-        "How many actions may run at a time on this node, instead of node-action-limit",
+        "Maximum number of concurrent actions on this node; overrides node-action-limit",
     )
     .with(Values::Count),
-    variable("PCMK_shutdown_delay", "", "How long to wait before the last daemon ends")
+    variable("PCMK_shutdown_delay", "", "Delay before the last daemon exits")
         .idle("there is only one daemon"),
     variable("PCMK_cluster_type", "corosync", "Messaging and membership layer")
-        .idle("there is only one kind"),
+        .idle("only one cluster type is supported"),
     variable("PCMK_authkey_location", "/etc/pacemaker/authkey", "The key for remote nodes"),
     variable("PCMK_remote_address", "", "The address on which a remote node listens"),
     variable(
@@ -174,57 +174,58 @@ pub const VARIABLES: &[Variable] = &[
         "The port of remote nodes whose resource does not set one",
     )
     .with(Values::Port),
-    variable("PCMK_remote_pid1", "default", "What a remote daemon does as the first process")
-        .idle("it does what is needed if it is the first one"),
+    variable("PCMK_remote_pid1", "default", "Behaviour of a remote daemon that runs as PID 1")
+        .idle("the daemon detects automatically that it is PID 1"),
     variable("PCMK_remote_schema_directory", "", "The schemas of remote nodes")
-        .idle("the schemas are part of the program"),
+        .idle("the schemas are built in"),
     variable(
         "PCMK_ca_file",
         "",
-        "The authority whose certificates count for remote-tls-port and remote nodes",
+        "CA certificate for remote-tls-port and remote nodes",
     ),
     variable(
         "PCMK_cert_file",
         "",
         "The certificate of this node for remote-tls-port and remote nodes",
     ),
-    variable("PCMK_key_file", "", "The key of that certificate"),
-    variable("PCMK_crl_file", "", "Certificates that no longer count"),
+    variable("PCMK_key_file", "", "Private key for this node's certificate"),
+    variable("PCMK_crl_file", "", "Certificate revocation list"),
     variable("PCMK_cib_authkey_location", "", "A key for remote-tls-port")
         .idle("certificates are used instead: see PCMK_ca_file"),
     variable("PCMK_tls_priorities", "", "Ciphers for remote nodes, as a GnuTLS priority string"),
-    variable("PCMK_dh_min_bits", "0", "The shortest prime that a remote node may use")
+    variable("PCMK_dh_min_bits", "0", "Minimum size of the Diffie-Hellman prime that a remote node may use")
         .with(Values::Count),
-    variable("PCMK_dh_max_bits", "0", "The longest prime for connections from other hosts")
-        .idle("primes that are known to be sound are used"),
+    variable("PCMK_dh_max_bits", "0", "Maximum size of the Diffie-Hellman prime for connections from other \
+        hosts")
+        .idle("well-known safe primes are used"),
     variable("CIB_pam_service", "login", "The PAM service for users from other hosts"),
-    variable("PCMK_ipc_type", "shared-mem", "How programs reach the daemon").idle(OWN_IPC),
-    variable("PCMK_ipc_buffer", "131072", "The largest message of a program").idle(OWN_IPC),
-    variable("PCMK_schema_directory", "", "Other schemas for the CIB")
-        .idle("the schemas are part of the program"),
-    variable("PCMK_blackbox", "no", "Whether to keep the last messages for a crash")
-        .idle("the history of the cluster is kept instead: see 'systole history'"),
-    variable("PCMK_trace_functions", "", "Functions to log in detail").idle(NO_PLACES),
-    variable("PCMK_trace_files", "", "Source files to log in detail").idle(NO_PLACES),
-    variable("PCMK_trace_formats", "", "Messages to log").idle(NO_PLACES),
-    variable("PCMK_trace_tags", "", "Resources to log in detail").idle(NO_PLACES),
-    variable("PCMK_trace_blackbox", "", "Places at which to write the last messages")
+    variable("PCMK_ipc_type", "shared-mem", "IPC mechanism between clients and the daemon").idle(OWN_IPC),
+    variable("PCMK_ipc_buffer", "131072", "Maximum size of an IPC message").idle(OWN_IPC),
+    variable("PCMK_schema_directory", "", "Directory with CIB schemas")
+        .idle("the schemas are built in"),
+    variable("PCMK_blackbox", "no", "Whether to buffer recent log messages for crash analysis")
+        .idle("the cluster history is recorded instead: see 'systole history'"),
+    variable("PCMK_trace_functions", "", "Functions to trace").idle(NO_PLACES),
+    variable("PCMK_trace_files", "", "Source files to trace").idle(NO_PLACES),
+    variable("PCMK_trace_formats", "", "Log messages to trace").idle(NO_PLACES),
+    variable("PCMK_trace_tags", "", "Resources to trace").idle(NO_PLACES),
+    variable("PCMK_trace_blackbox", "", "Source locations that trigger a blackbox dump")
         .idle(NO_PLACES),
     variable("PCMK_valgrind_enabled", "no", "Whether to run under valgrind").idle(FOR_DEVELOPERS),
     variable("PCMK_callgrind_enabled", "no", "Whether to run under callgrind").idle(FOR_DEVELOPERS),
     variable("SBD_DEVICE", "", "The disks for fencing by SBD, separated by semicolons"),
-    variable("SBD_PACEMAKER", "yes", "Whether a node with quorum may go on without its disks"),
-    variable("SBD_STARTMODE", "always", "Whether a node starts after it was fenced; clean for no"),
-    variable("SBD_DELAY_START", "no", "How long SBD delays the start")
-        .idle("a node that is back while it is being fenced is recognized"),
+    variable("SBD_PACEMAKER", "yes", "Whether a node with quorum may keep running without its disks"),
+    variable("SBD_STARTMODE", "always", "Whether a node starts after it was fenced; clean prevents the \
+        start"),
+    variable("SBD_DELAY_START", "no", "Startup delay for SBD")
+        .idle("the cluster detects a node that rejoins while it is being fenced"),
     variable("SBD_WATCHDOG_DEV", "", "The watchdog that restarts the host if this node hangs"),
-    variable("SBD_WATCHDOG_TIMEOUT", "5", "After how many seconds the watchdog does so")
+    variable("SBD_WATCHDOG_TIMEOUT", "5", "Watchdog timeout in seconds")
         .with(Values::Seconds),
     variable(
         "SBD_TIMEOUT_ACTION",
         "flush,reboot",
-        "What a node does to its own host if it has to: reboot, crashdump or off; with flush, files are \
-         written before",
+        "Self-fencing action: reboot, crashdump or off; with flush, file systems are synced first",
     ),
     variable("SBD_MOVE_TO_ROOT_CGROUP", "auto", "Whether SBD leaves its control group")
         .idle(OWN_SBD),
@@ -311,8 +312,7 @@ impl Environment {
                 Some(Variable { idle: None, values, .. }) => {
                     found.extend(values.objection(value).map(|wanted| {
                         format!(
-                            "{name}={value} in the environment file has no effect: it has to be \
-                             {wanted}"
+                            "{name}={value} in the environment file has no effect: it must be {wanted}"
                         )
                     }));
                     continue;

@@ -78,9 +78,9 @@ impl Access {
             return Ok(None);
         }
         Err(format!(
-            "there is no {KEY_FILE}: copy it from another node of the cluster, or create it on one of \
-             them, with 'head -c 256 /dev/urandom | install -D -o hacluster -m 400 /dev/stdin \
-             {KEY_FILE}', and copy it to all others"
+            "{KEY_FILE} does not exist: copy it from another cluster node, or create it on one node with \
+             'head -c 256 /dev/urandom | install -D -o hacluster -m 400 /dev/stdin {KEY_FILE}' and copy \
+             it to all others"
         ))
     }
 
@@ -88,7 +88,7 @@ impl Access {
         let Some(files) = &self.certificates else { return Ok(None) };
         let c = |path: &PathBuf| {
             let name = CString::new(path.as_os_str().as_bytes());
-            name.map_err(|_| format!("{} is not the name of a file", path.display()))
+            name.map_err(|_| format!("{} is not a valid file name", path.display()))
         };
         Ok(Some(CertificateFiles {
             authority: c(&files.authority)?,
@@ -102,7 +102,7 @@ impl Access {
     pub(crate) fn priorities(&self) -> Result<CString, String> {
         let chosen = self.priorities.as_deref().unwrap_or("NORMAL");
         CString::new(format!("{chosen}:+DHE-PSK:+PSK"))
-            .map_err(|_| "PCMK_tls_priorities has a NUL character".to_owned())
+            .map_err(|_| "PCMK_tls_priorities contains a NUL character".to_owned())
     }
 
     /// Minimum size of the peer's Diffie-Hellman prime; 0 for the library's default.
@@ -114,16 +114,16 @@ impl Access {
 fn read_key(file: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     let unusable = |why: &str| format!("the key {} cannot be used: {why}", file.display());
     match fs::metadata(file) {
-        Ok(data) if data.len() > KEY_MAX => return Err(unusable("it is too large for a key")),
+        Ok(data) if data.len() > KEY_MAX => return Err(unusable("the file is too large")),
         Ok(_) => {}
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Err(unusable("there is no such file"));
+            return Err(unusable("the file does not exist"));
         }
         Err(error) => return Err(unusable(&error.to_string())),
     }
     let key = fs::read(file).map_err(|error| unusable(&error.to_string()))?;
     if key.is_empty() {
-        return Err(unusable("it is empty"));
+        return Err(unusable("the file is empty"));
     }
     Ok(Zeroizing::new(key))
 }

@@ -19,9 +19,9 @@ const CONGESTED: usize = 1 << 20;
 /// lost host.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-const CHECK_KEY: &str = "check that /etc/pacemaker/authkey is the same on both";
+const CHECK_KEY: &str = "check that /etc/pacemaker/authkey is the same on both hosts";
 
-/// Reason why a connection failed or ended. The text continues a sentence about the peer.
+/// Reason why a connection failed or ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The local key, certificates or settings are unusable.
@@ -34,13 +34,13 @@ pub enum Failure {
     #[error("{0}")]
     Foreign(String),
     /// The peer has closed the connection.
-    #[error("it has closed the connection")]
+    #[error("the peer closed the connection")]
     Closed,
     /// The network has failed.
-    #[error("the connection has broken: {0}")]
+    #[error("the connection failed: {0}")]
     Broken(String),
     /// The peer does not read, and the send buffer is full.
-    #[error("it does not read what it is sent")]
+    #[error("the peer is not reading its messages")]
     Stuck,
     /// An error raised by the connection's user.
     #[error("{0}")]
@@ -67,16 +67,16 @@ impl From<Fault> for Failure {
         match fault {
             Fault::Ended => Failure::Closed,
             Fault::Refused(alert) => Failure::Refused(format!(
-                "it refuses the key or certificate of this node (TLS: {alert}); {CHECK_KEY}"
+                "the peer rejected the key or certificate of this node (TLS: {alert}); {CHECK_KEY}"
             )),
-            Fault::NotTrusted(why) => Failure::Refused(format!("its certificate {why}")),
+            Fault::NotTrusted(why) => Failure::Refused(format!("the peer's certificate {why}")),
             Fault::NothingInCommon => Failure::Refused(
-                "one of the two accepts only certificates, and the other has none: set PCMK_ca_file, \
-                 PCMK_cert_file and PCMK_key_file on both or on neither"
+                "one side requires certificates and the other has none: set PCMK_ca_file, PCMK_cert_file \
+                 and PCMK_key_file on both hosts or on neither"
                     .into(),
             ),
             Fault::Other(error) => Failure::Foreign(format!(
-                "it does not speak the protocol of this cluster (TLS: {error})"
+                "the peer does not use this cluster's protocol (TLS: {error})"
             )),
         }
     }
@@ -134,7 +134,7 @@ impl Connection {
             Ok(()) => Ok(connection),
             // Pacemaker closes the connection without an alert if its key differs.
             Err(Failure::Closed) if side == Side::Client => Err(Failure::Refused(format!(
-                "it has closed the connection during the TLS handshake; {CHECK_KEY}"
+                "the peer closed the connection during the TLS handshake; {CHECK_KEY}"
             ))),
             Err(failure) => {
                 // Try to send the remaining alert with the reason. The peer may already be gone.

@@ -326,7 +326,7 @@ impl Session {
                 } else if why & gnutls::EXPIRED != 0 {
                     "has expired"
                 } else {
-                    "is not one of the authority in PCMK_ca_file"
+                    "was not issued by the CA in PCMK_ca_file"
                 }))
             }
             gnutls::FATAL_ALERT => {

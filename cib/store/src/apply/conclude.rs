@@ -88,7 +88,7 @@ fn note_origin(doc: &mut Doc, cx: &Context<'_>) -> Run<()> {
     let Some(now) = cx.now_seconds else { return Ok(()) };
     let root = doc.root_id();
     let Some(schema) = doc.root().attr("validate-with").map(str::to_string) else {
-        return Err(StoreError::new(ErrorKind::Corrupt, "the CIB does not name its schema"));
+        return Err(StoreError::new(ErrorKind::Corrupt, "the CIB does not specify a schema"));
     };
     doc.set_attr(root, "cib-last-written", &ctime_text(Time::from_epoch(now)));
     // Earlier schemas do not allow these attributes.

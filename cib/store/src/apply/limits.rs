@@ -43,8 +43,8 @@ impl Limits {
         let Some(budget) = &self.budget else { return Ok(()) };
         budget.spend(visits).map_err(|_| {
             let detail = format!(
-                "the change takes too long: more than {VISITS_MAX} elements would have to be looked \
-                 at; make several smaller changes"
+                "the change is too expensive: it would visit more than {VISITS_MAX} elements; split it \
+                 into smaller changes"
             );
             StoreError::new(ErrorKind::TimedOut, detail)
         })

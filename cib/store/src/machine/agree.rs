@@ -170,13 +170,13 @@ impl Store {
         let members = self.view.members.len();
         let Phase::Adopting { winner, unreadable, .. } = &mut self.phase else { return };
         unreadable.insert(sender, reason.clone());
-        let text = format!("node {sender} cannot read the CIB that node {winner} sends: {reason}");
+        let text = format!("node {sender} cannot read the CIB sent by node {winner}: {reason}");
         let all = unreadable.len() == members;
         self.emit(Effect::Warning(text));
         if all {
-            let text = "no member can read the CIB that all have to take over, so nothing can be \
-                        planned or changed: restart the cluster's daemons with a release that can, \
-                        or with another cib.xml";
+            let text = "no member can read the CIB that all members must adopt, so scheduling and changes \
+                are blocked: restart the cluster's daemons with a release that can read it, or with \
+                another cib.xml";
             self.emit(Effect::Warning(text.to_owned()));
         }
         // Other members may have adopted it already.
@@ -195,7 +195,7 @@ impl Store {
         let taken = self.durable.get(&node).is_some_and(|(term, _)| *term > self.view_term);
         if taken {
             let text = format!(
-                "this node cannot read the CIB of node {winner}, which the others have taken over: \
+                "this node cannot read the CIB of node {winner}, which the other nodes have adopted: \
                  {reason}"
             );
             self.emit(Effect::Failed(text));
@@ -210,9 +210,9 @@ impl Store {
         let silent = self.view.members.iter().filter(|member| !states.contains_key(member));
         let silent: Vec<String> = silent.map(NodeId::to_string).collect();
         let text = format!(
-            "nothing can be planned or changed: node {} has not said in {} s which CIB it has, and \
-             cannot be left out, since it may be the one with the last changes; if it stays like \
-             that, restart its daemon, or fence it",
+            "scheduling and changes are blocked: node {} has not reported its CIB version in {} s, and \
+             cannot be skipped because it may have the latest changes; if this persists, restart its \
+             daemon or fence it",
             silent.join(", "),
             waited.as_secs()
         );
@@ -229,8 +229,8 @@ impl Store {
             return;
         }
         let reason = format!(
-            "node {winner} has a CIB that wins over the local one of version {}, and that does not \
-             contain the local changes",
+            "the CIB of node {winner} supersedes the local CIB (version {}) and does not contain the local \
+             changes",
             self.version
         );
         self.emit(Effect::SetAside { doc: self.doc.clone(), reason });

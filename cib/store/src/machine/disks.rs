@@ -297,12 +297,12 @@ impl Store {
         let (all, own) = (self.votes.keys().map(votes).sum::<u64>(), votes(&self.local));
         let needed = (all / 2 + 1).min(all - own).max(1);
         if was_late && writers.iter().map(votes).sum::<u64>() >= needed {
-            let reason = format!("the disk: a write has not ended after {} s", 2 * seconds);
+            let reason = format!("the disk: a write did not complete within {} s", 2 * seconds);
             self.emit(Effect::CannotWrite(reason));
         } else if !was_late {
             self.emit(Effect::Warning(format!(
-                "the disk has not completed a write of the CIB for {seconds} s: check it; if it stays \
-                 like this while other nodes can write, this node leaves the cluster"
+                "the disk has not completed a write of the CIB for {seconds} s: check the disk; if this \
+                 persists while other nodes can write, this node will leave the cluster"
             )));
         }
     }
@@ -347,9 +347,9 @@ impl Store {
             self.said_unsettled = true;
             let rivals: Vec<String> = self.rivals().iter().map(NodeId::to_string).collect();
             self.emit(Effect::Warning(format!(
-                "changes of the configuration are not acknowledged yet: node {} is not known to be \
-                 down and may have quorum as well, so its configuration could win later; fence it, \
-                 or confirm that it is down (stonith_admin --confirm)",
+                "configuration changes are not acknowledged yet: node {} is not known to be down and may \
+                 also have quorum, so its configuration could supersede this one later; fence it, or \
+                 confirm that it is down (stonith_admin --confirm)",
                 rivals.join(", ")
             )));
         }

@@ -33,7 +33,7 @@ pub fn apply(doc: &mut Doc, patch: &Doc, check_version: bool) -> Result<(), Patc
     }
     match root.attr("digest") {
         Some(expected) if !digest::v2(doc.root()).eq_ignore_ascii_case(expected) => {
-            Err(PatchError::Failed("the result has another digest".into()))
+            Err(PatchError::Failed("the digest of the result does not match".into()))
         }
         _ => Ok(()),
     }
@@ -85,13 +85,13 @@ fn early_change<'a>(
     };
     match operation {
         "delete" if found == doc.root_id() => {
-            return Err(PatchError::Failed("the root element is not to be deleted".into()));
+            return Err(PatchError::Failed("cannot delete the root element".into()));
         }
         "delete" => doc.detach(found),
         "modify" => {
             let Some(result) = change.child("change-result").and_then(|r| r.children().next())
             else {
-                return Err(PatchError::Invalid(format!("no result of the change of {path}")));
+                return Err(PatchError::Invalid(format!("the change of {path} has no change-result")));
             };
             // The attributes must have the order of the result, so all are replaced.
             doc.clear_attrs(found);
@@ -107,7 +107,7 @@ fn early_change<'a>(
         }
         "move" => {
             let Some(parent) = doc.node(found).parent().map(|p| p.id()) else {
-                return Err(PatchError::Failed("the root element is not to be moved".into()));
+                return Err(PatchError::Failed("cannot move the root element".into()));
             };
             doc.detach(found);
             doc.attach(parent, found, None);

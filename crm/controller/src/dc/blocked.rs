@@ -19,7 +19,7 @@ impl Dc {
         let mut actions = execution.transition.synapses.iter().map(|synapse| &synapse.action);
         let reason = actions.find_map(|action| {
             let count = self.retries.keeps_failing(action)?;
-            Some(format!("{} has failed {count} times in a row, and is retried", words(action)))
+            Some(format!("{} has failed {count} times in a row and will be retried", words(action)))
         });
         // Keep an earlier "incomplete" reason: it probably still holds, and is updated when this transition
         // ends.
@@ -53,7 +53,7 @@ fn incomplete(execution: &Execution) -> Option<String> {
     let stuck: Vec<&Action> = execution.not_started().map(|s| &s.action).filter(is_real).collect();
     let mut roots: Vec<&Action> = execution.transition.in_cycles();
     roots.retain(is_real);
-    let cause = if roots.is_empty() { "cannot be carried out" } else { "wait for each other" };
+    let cause = if roots.is_empty() { "cannot be executed" } else { "wait for each other" };
     let (mut seen, mut todo) = (BTreeSet::new(), stuck.iter().map(|a| a.id).collect::<Vec<_>>());
     while let Some(id) = todo.pop() {
         let Some((action, inputs)) = open.get(&id).filter(|_| seen.insert(id)) else { continue };
@@ -63,7 +63,7 @@ fn incomplete(execution: &Execution) -> Option<String> {
         todo.extend(*inputs);
     }
     let count = stuck.len();
-    (count > 0).then(|| format!("{} {cause}, which leaves undone: {}", list(&roots), list(&stuck)))
+    (count > 0).then(|| format!("{} {cause}, which blocks: {}", list(&roots), list(&stuck)))
 }
 
 fn list(actions: &[&Action]) -> String {

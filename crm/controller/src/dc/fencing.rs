@@ -51,7 +51,7 @@ impl Dc {
             None if action == "on"
                 && request.as_ref().is_some_and(|r| self.fences.is_outdated(target, r)) =>
             {
-                let text = format!("node {target} is unfenced again, as its devices have changed");
+                let text = format!("unfencing node {target} again because its devices changed");
                 self.log(Level::Notice, text);
             }
             None => self.fence_confirmed(fenced, request.is_some()),
@@ -73,7 +73,7 @@ impl Dc {
         self.pending.unanswered(guest);
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
         let text =
-            format!("guest node {guest} is down, as the resource that it runs in was stopped");
+            format!("guest node {guest} is down because its guest resource was stopped");
         let subject = Subject::fence(guest, "off");
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
     }
@@ -124,13 +124,13 @@ impl Dc {
         let consequence = match cluster.node_id(target).is_some_and(|id| cluster.is_member(id)) {
             true => ": it stays a member unless it is lost again".to_owned(),
             false => format!(
-                " and is lost again, perhaps because of this fence: it is fenced again if it has \
-                 not returned in {} s",
+                " and was lost again, possibly because of this fencing: it will be fenced again unless it \
+                 returns within {} s",
                 pause.as_secs()
             ),
         };
         let text = format!(
-            "node {target} is fenced ({action}), as its device confirmed, but it had already \
+            "node {target} is fenced ({action}), confirmed by its device, but it had already \
              rejoined{consequence}"
         );
         self.log(Level::Notice, text);
@@ -151,8 +151,8 @@ impl Dc {
             self.want("a node was fenced");
         }
         let text = match action.as_str() {
-            "on" => format!("node {target} is unfenced, as its devices confirmed"),
-            _ => format!("node {target} is fenced ({action}), as its device confirmed"),
+            "on" => format!("node {target} is unfenced, confirmed by its devices"),
+            _ => format!("node {target} is fenced ({action}), confirmed by its device"),
         };
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
@@ -180,8 +180,9 @@ impl Dc {
             ]));
         }
         let (what, consequence) = match action {
-            "on" => ("unfenced", "resources that require unfencing do not start there until it is"),
-            _ => ("fenced", "its resources are not recovered until it is"),
+            "on" => ("unfenced", "resources that require unfencing will not start there until unfencing \
+                succeeds"),
+            _ => ("fenced", "its resources will not be recovered until fencing succeeds"),
         };
         let reason = format!("node {target} could not be {what}: {error}");
         let waiting = self.fences.failed(now, target, action);
@@ -200,8 +201,8 @@ impl Dc {
             };
             let text = format!(
                 "fencing node {target} has failed {fencing_attempts} times in a row \
-                 (fencing-max-attempts): it is tried again when the configuration or the \
-                 membership changes or a resource fails{recheck}"
+                 (fencing-max-attempts): it will be retried when the configuration or the membership \
+                 changes or a resource fails{recheck}"
             );
             self.log(Level::Error, text);
         }

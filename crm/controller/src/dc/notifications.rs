@@ -52,7 +52,7 @@ impl Dc {
             if self.notify(now, cluster, &owed.action, &owed.tag).is_some() {
                 self.post_notifications.sent(owed);
                 // An earlier plan would keep listing the operation in its notifications.
-                self.want("the operations of a clone have ended");
+                self.want("the operations of a clone finished");
             }
         }
     }

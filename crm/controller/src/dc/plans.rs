@@ -65,8 +65,7 @@ impl Dc {
                 self.failed_plans += 1;
                 self.recheck_at = now + pause;
                 let text = format!(
-                    "no plan could be made: {error}; the next attempt follows in {} s, or when \
-                     something changes",
+                    "scheduling failed: {error}; retrying in {} s or after the next change",
                     pause.as_secs()
                 );
                 return self.log(Level::Error, text);
@@ -126,8 +125,8 @@ impl Dc {
         });
         if !released.is_empty() {
             let text = format!(
-                "this partition has no quorum, so resources here are stopped without waiting for \
-                 nodes out of reach: {}",
+                "this partition has no quorum, so its resources are stopped without waiting for \
+                 unreachable nodes: {}",
                 released.join(", ")
             );
             self.log(Level::Warning, text);

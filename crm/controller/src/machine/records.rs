@@ -200,7 +200,8 @@ impl Controller {
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));
             let reason =
-                format!("{resource} was found on a remote node, and has to hear who is promoted");
+                format!("{resource} was found on a remote node and must be notified of the promoted \
+                    instances");
             self.broadcast(Message::Replan { reason });
         }
     }

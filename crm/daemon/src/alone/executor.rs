@@ -42,7 +42,7 @@ pub(super) struct AloneExecutor {
 impl AloneExecutor {
     pub(super) fn new(sender: queue::Sender, log: Log) -> anyhow::Result<AloneExecutor> {
         let errands =
-            Errands::start(sender.clone()).context("cannot start the thread that reads files")?;
+            Errands::start(sender.clone()).context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&Options::default().state_dir);
         Ok(AloneExecutor {
             executor: Executor::default(),
@@ -109,7 +109,7 @@ impl AloneExecutor {
                 Response::Done
             }
             None => {
-                let reason = "no such operation is running or waiting".to_owned();
+                let reason = "no such operation is running or queued".to_owned();
                 Response::Failed { code: exit::ERROR, reason }
             }
         };

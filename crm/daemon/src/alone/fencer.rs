@@ -209,7 +209,7 @@ async fn ask_device(device: &Device, timeout_ms: u64) -> Response {
             Err(failure) => reason = failure.reason,
         }
     }
-    let reason = format!("the device {} does not answer: {reason}", device.id);
+    let reason = format!("device {} does not respond: {reason}", device.id);
     Response::Failed { code: exit::ERROR, reason }
 }
 

@@ -61,13 +61,13 @@ impl Driver for Daemon {
         let (files, why) = (Arc::clone(&self.files), reason.clone());
         let sent = self.errands.send(move || {
             match files.set_aside(&doc) {
-                Ok(path) => warn!("{reason}; the other CIB is kept as {}", path.display()),
-                Err(error) => error!("{reason}; the other CIB could not be kept: {error}"),
+                Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
+                Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
             }
             Vec::new()
         });
         if let Err(error) = sent {
-            error!("{why}; the other CIB could not be kept: {error}");
+            error!("{why}; the other CIB could not be saved: {error}");
         }
     }
 
@@ -251,7 +251,7 @@ impl Driver for Daemon {
         // The reply goes over the ring and must not add to its backlog: an overflow would terminate this
         // daemon.
         if self.ring.is_busy() {
-            let lacks = "too many of its messages to the other members are waiting".to_owned();
+            let lacks = "too many messages to other members are queued".to_owned();
             return NodeLog { lacks: Some(lacks), ..NodeLog::default() };
         }
         self.log.between(span)
@@ -272,7 +272,7 @@ impl Driver for Daemon {
     fn restart_host(&mut self) {
         let before_crash = || watchdog::let_dump_finish(&mut self.watchdog);
         let error = host::panic(&self.environment, &self.log, before_crash);
-        error!("this host cannot be restarted ({error}): what runs here is stopped instead");
+        error!("cannot reboot this host ({error}): stopping local resources instead");
     }
 
     fn end(&mut self, exit: Exit) {

@@ -22,8 +22,8 @@ use crate::process;
 /// The subcommand that checks a password; its argument is the PAM service name.
 pub const CHECK_PASSWORD: &str = "check-password";
 /// The error message for a rejected login.
-const REFUSED: &str = "the login is refused: the user has to be a member of the group haclient, and \
-                       the password has to be right";
+const REFUSED: &str = "login refused: the password is incorrect, or the user is not a member of the group \
+    haclient";
 /// Timeout of a PAM check.
 const PAM_TIME: Duration = Duration::from_secs(20);
 
@@ -38,7 +38,7 @@ pub(super) async fn check(
     let refused = |reason: String| (exit::INSUFFICIENT_PRIVILEGES, reason);
     let Login { user, password } = login;
     if [&user, &password].iter().any(|text| text.contains(['\n', '\0'])) {
-        return Err(refused("it contains a line break".to_owned()));
+        return Err(refused("the user name or password contains a line break or a NUL character".to_owned()));
     }
     let (who, uid) = register.member(&user, from).await?;
     let mut command = Command::new("/proc/self/exe");
@@ -53,20 +53,20 @@ pub(super) async fn check(
             let _ = kill.send(());
             let _ = run.await;
             let seconds = PAM_TIME.as_secs();
-            let reason = format!("PAM has not checked the password within {seconds} s");
+            let reason = format!("PAM did not verify the password within {seconds} s");
             return Err((exit::TIMEOUT, reason));
         }
     };
     match ended {
         Ok(ended) if ended.status.success() => Ok((who, uid)),
         Ok(ended) => Err(refused(format!("PAM: {}", ended.stderr.trim()))),
-        Err(error) => Err((exit::ERROR, format!("passwords cannot be checked: {error}"))),
+        Err(error) => Err((exit::ERROR, format!("cannot verify passwords: {error}"))),
     }
 }
 
 /// Logs why a login is rejected, and returns the response for the user.
 pub(super) fn refuse(user: &str, from: IpAddr, (code, reason): Refusal) -> Response {
-    warn!("the login of user {user:?} from {from} is refused: {reason}");
+    warn!("refused login of user {user:?} from {from}: {reason}");
     let reason = match code {
         // Do not reveal which part of the login was wrong.
         exit::INSUFFICIENT_PRIVILEGES => REFUSED.to_owned(),
@@ -188,7 +188,7 @@ impl Pam {
         unsafe {
             let status = (self.start)(service.as_ptr(), user.as_ptr(), &conversation, &mut handle);
             if status != SUCCESS {
-                return Err(format!("it cannot be used (error {status})"));
+                return Err(format!("cannot initialize PAM (error {status})"));
             }
             let status = self.log_in(handle, user, host);
             let result = match status {

@@ -69,8 +69,8 @@ impl Register {
         };
         if !may_ask(&user, &groups) {
             let reason = format!(
-                "user {user} may not talk to the cluster: only root, {CLUSTER_USER} and members of \
-                 the group {GROUP} may"
+                "user {user} is not permitted to connect to the cluster: access is limited to root, \
+                 {CLUSTER_USER} and members of the group {GROUP}"
             );
             return Err((exit::INSUFFICIENT_PRIVILEGES, reason));
         }
@@ -113,7 +113,7 @@ impl Register {
         groups: Option<Vec<String>>,
     ) -> Result<Who, Refusal> {
         if user.is_empty() {
-            return Err((exit::USAGE, "the user to act for has no name".to_owned()));
+            return Err((exit::USAGE, "the name of the user to impersonate is empty".to_owned()));
         }
         // Root and the cluster user are both unrestricted, so neither gains anything by impersonating the
         // other.
@@ -122,7 +122,8 @@ impl Register {
         }
         if !is_trusted(&own.user) {
             let reason = format!(
-                "user {} may not act for {user}: only root and {CLUSTER_USER} may act for others",
+                "user {} is not permitted to impersonate {user}: only root and {CLUSTER_USER} can \
+                 impersonate other users",
                 own.user
             );
             return Err((exit::INSUFFICIENT_PRIVILEGES, reason));
@@ -142,8 +143,8 @@ impl Register {
 /// The rejection after a user or group lookup has timed out; `key` is the user's id or name.
 fn look_up_hangs(who: &str, key: &str) -> Refusal {
     let reason = format!(
-        "{who} could not be looked up within {} s: see that the system's user data base answers \
-         (getent passwd {key}), then try again",
+        "lookup of {who} timed out after {} s: check that the system's user database responds (getent \
+         passwd {key}), then try again",
         LOOK_UP_TIME.as_secs()
     );
     (exit::TIMEOUT, reason)

@@ -76,7 +76,7 @@ impl Remote {
         self.port = port;
         if let Some(door) = self.door.take() {
             door.abort();
-            info!("connections from other hosts are closed: remote-tls-port was changed");
+            info!("closing connections from other hosts: remote-tls-port changed");
         }
         if port == 0 {
             return;
@@ -111,13 +111,13 @@ struct Door {
 impl Door {
     async fn open(self: Arc<Door>, port: u16) {
         if let Err(reason) = self.tls().await {
-            warn!("remote-tls-port: nobody can connect until this is corrected: {reason}");
+            warn!("remote-tls-port: clients cannot connect until this is corrected: {reason}");
         }
         let listener = loop {
             match listen(port).await {
                 Ok(listener) => break listener,
                 Err(error) => {
-                    warn!("remote-tls-port: cannot listen on port {port}, trying again: {error}");
+                    warn!("remote-tls-port: cannot listen on port {port}, retrying: {error}");
                     tokio::time::sleep(Duration::from_secs(60)).await;
                 }
             }
@@ -163,10 +163,10 @@ impl Door {
         // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
-        let (mut stream, login) = match begun.unwrap_or_else(|_| Err("it is too slow".to_owned())) {
+        let (mut stream, login) = match begun.unwrap_or_else(|_| Err("the client timed out".to_owned())) {
             Ok(begun) => begun,
             Err(reason) => {
-                debug!("a connection from {} is refused: {reason}", from.ip());
+                debug!("refused a connection from {}: {reason}", from.ip());
                 return None;
             }
         };
@@ -175,7 +175,7 @@ impl Door {
             login::check(&self.desk.register, &self.desk.pam_service, login, from.ip()).await;
         let (response, known) = match known {
             Ok(known) => {
-                info!("user {user} has logged in from {}", from.ip());
+                info!("user {user} logged in from {}", from.ip());
                 (Response::Done, Some(known))
             }
             Err(refusal) => (login::refuse(&user, from.ip(), refusal), None),
@@ -235,7 +235,7 @@ struct Known {
 async fn read_login(stream: &mut (impl AsyncRead + Unpin)) -> Result<Login, String> {
     let length = stream.read_u32_le().await.map_err(|error| error.to_string())? as usize;
     if length > LOGIN_MAX {
-        return Err(format!("a login of {length} bytes"));
+        return Err(format!("a login message of {length} bytes is too large"));
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await.map_err(|error| error.to_string())?;

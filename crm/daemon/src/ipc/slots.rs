@@ -44,14 +44,14 @@ impl Slots {
         };
         if own >= limit {
             return Err(format!(
-                "user id {uid} has {own} connections to the cluster daemon open already, which is \
-                 as many as it may: end some of the programs that hold them"
+                "user id {uid} has reached its limit of {own} connections to the cluster daemon: stop some \
+                 of the programs that hold them"
             ));
         }
         if full {
             return Err(format!(
-                "users other than root and hacluster have {OTHERS_MAX} connections to the cluster \
-                 daemon open already, which is as many as they may: try again later"
+                "users other than root and hacluster have reached their limit of {OTHERS_MAX} connections \
+                 to the cluster daemon: try again later"
             ));
         }
         open.insert(uid, own + 1);

@@ -94,20 +94,20 @@ fn open(path: &Path, mode: u32) -> io::Result<File> {
     let refused = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
     let (Some(parent), Some(name)) = (path.parent(), path.file_name().and_then(|n| n.to_str()))
     else {
-        return Err(refused("this is not the path of a file"));
+        return Err(refused("the path does not name a file"));
     };
     std::fs::DirBuilder::new().recursive(true).mode(0o750).create(parent)?;
     let parent = parent.canonicalize()?;
     let own = nix::unistd::geteuid().as_raw();
     for folder in parent.ancestors().skip(1) {
         if ![0, own].contains(&folder.metadata()?.uid()) {
-            return Err(refused("another user could replace its folder"));
+            return Err(refused("another user could replace its directory"));
         }
     }
     let file = Folder::open(&parent)?.append(name, mode)?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.nlink() != 1 {
-        return Err(refused("it is not an ordinary file, or has further names"));
+        return Err(refused("not a regular file, or has multiple hard links"));
     }
     let rights = metadata.permissions().mode() & 0o7777;
     if rights & !LOG_MODE_MAX != 0 {

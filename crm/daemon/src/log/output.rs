@@ -39,7 +39,7 @@ impl Line {
     pub(super) fn missing(count: u64) -> Line {
         let lines = if count == 1 { "line is" } else { "lines are" };
         let text = format!(
-            "{count} {lines} missing here: they came too fast, or could not be written for a time\n"
+            "{count} {lines} missing here: the log was overloaded or temporarily unwritable\n"
         );
         let (severity, facility) = (Severity::LOG_WARNING, Facility::LOG_DAEMON);
         Line { at_ms: wall_ms(), text, start: 0, severity, facility, fields: Vec::new() }
@@ -75,7 +75,7 @@ impl Output {
         let of_thread = Arc::clone(&counts);
         let thread = std::thread::Builder::new().name("systole-log".to_owned());
         if let Err(error) = thread.spawn(move || write_lines(&entries, &of_thread, write)) {
-            warn!("a part of the log is missing: cannot start a thread: {error}");
+            warn!("some log output will be missing: cannot start a thread: {error}");
         }
         Output { queue, counts }
     }

@@ -76,7 +76,7 @@ impl Places {
         let mut problems = Vec::new();
         if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
             problems
-                .push(format!("{FILTER} is ignored: write for example 'crm_daemon=debug,info'"));
+                .push(format!("ignoring {FILTER}: expected a filter such as 'crm_daemon=debug,info'"));
         }
         let debugs = environment.get("PCMK_debug").map(parse_bool);
         // The value may also name Pacemaker subsystems, which are not separate here.
@@ -94,7 +94,7 @@ impl Places {
         }
         let facilities = [logging.syslog_facility.as_str(), facility].map(|name| {
             facility_named(name).unwrap_or_else(|| {
-                problems.push(format!("there is no log facility '{name}': 'daemon' is used"));
+                problems.push(format!("unknown log facility '{name}': using 'daemon'"));
                 Facility::LOG_DAEMON
             })
         });

@@ -79,14 +79,14 @@ impl Kept {
     fn between(&self, (from_ms, to_ms): (u64, u64)) -> NodeLog {
         let mut log = NodeLog::default();
         if from_ms < self.since_ms {
-            let lacks = "its daemon was started later, or has logged too much since to keep it all";
+            let lacks = "its daemon started later, or older messages were dropped from its log buffer";
             log.lacks = Some(lacks.to_owned());
         }
         let mut told = 0;
         for line in self.lines.iter().filter(|line| (from_ms..=to_ms).contains(&line.at_ms)) {
             told += size(line);
             if told > TOLD_MAX {
-                log.lacks = Some("it has logged more than is shown here".to_owned());
+                log.lacks = Some("its log output was truncated".to_owned());
                 break;
             }
             log.lines.push(line.clone());

@@ -95,9 +95,9 @@ impl Link {
     ) -> Result<Link, Failure> {
         let stream = TcpStream::connect((server, port)).await;
         let stream = stream.map_err(|error| Failure::Other(error.to_string()))?;
-        stage.send_replace("it accepts the connection, but does not begin with TLS");
+        stage.send_replace("the remote node accepted the connection but did not start a TLS handshake");
         let connection = Connection::connect(stream, access.clone(), MESSAGE_MAX).await?;
-        stage.send_replace("it accepts the key, but does not answer the registration");
+        stage.send_replace("the remote node accepted the key but did not respond to the registration");
         let mut link = Link {
             node: node.to_owned(),
             connection,
@@ -128,13 +128,13 @@ impl Link {
             let answer = answer.map_err(|error| Failure::Foreign(error.to_string()))?;
             let Answer::Reply(Reply { result, body, .. }) = answer else { continue };
             let Body::Registered { token, protocol, start_state, .. } = body else {
-                return Err(Failure::Foreign("it does not answer the registration".to_owned()));
+                return Err(Failure::Foreign("the remote node did not respond to the registration".to_owned()));
             };
             let major = |version: &str| version.split('.').next().map(str::to_owned);
             if result < 0 || major(&protocol) != major(PROTOCOL) {
                 return Err(Failure::Foreign(format!(
-                    "its version {protocol} of the protocol does not work with version {PROTOCOL} \
-                     of this node: upgrade the older one"
+                    "the remote node's protocol version {protocol} is incompatible with this node's \
+                     version {PROTOCOL}: upgrade the older one"
                 )));
             }
             self.token = token;
@@ -193,7 +193,7 @@ impl Link {
         // Any commands still queued were issued before the node learned of the disconnect.
         orders.close();
         let (node, reason) = (self.node.clone(), failure.to_string());
-        warn!("the connection to the remote node {node} is lost: {reason}");
+        warn!("lost the connection to the remote node {node}: {reason}");
         let claimed = self.claimed;
         let lost = Input::RemoteLost { node: node.clone(), reason: reason.clone(), claimed };
         sender.send(Incoming::Node(lost)).await;
@@ -282,7 +282,7 @@ impl Link {
             Ok(answer) => answer,
             // The message may come from a tool, and must not get the node fenced.
             Err(error) => {
-                warn!("a message of the remote node {} is ignored: {error}", self.node);
+                warn!("ignoring a message from the remote node {}: {error}", self.node);
                 return Ok(());
             }
         };
@@ -295,14 +295,14 @@ impl Link {
             Answer::Notice(Notice::NewClient) => {
                 self.claimed = true;
                 return Err(Failure::Other(format!(
-                    "another cluster has connected to it: delete the resource {0} in one of the \
-                     two, then run 'systole resource cleanup {0}' in the other",
+                    "another cluster has connected to the remote node: delete the resource {0} in one of \
+                     the two clusters, then run 'systole resource cleanup {0}' in the other",
                     self.node
                 )));
             }
             Answer::Notice(Notice::Proxied(message)) => tools.receive(*message),
             Answer::Notice(Notice::Unknown { operation }) => {
-                debug!("{} has sent an unknown message: {operation}", self.node);
+                debug!("{} sent an unknown message: {operation}", self.node);
             }
             Answer::Notice(Notice::Poked | Notice::Resource { .. }) => {}
         }
@@ -318,7 +318,7 @@ impl Link {
             }
             Some(Awaited::Run(run)) if refused => {
                 let error = io::Error::from_raw_os_error(reply.result.saturating_neg());
-                let reason = format!("{} does not call the agent: {error}", self.node);
+                let reason = format!("{} refused to run the agent: {error}", self.node);
                 self.ended(run, Outcome::broken(Status::Error, code::ERROR, reason), sender).await;
             }
             Some(Awaited::Metadata(agent)) if refused => self.is_described(&agent, sender).await,

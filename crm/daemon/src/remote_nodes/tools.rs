@@ -71,8 +71,8 @@ impl Tools {
                     self.sessions.insert(session, new);
                 } else {
                     let reason = match is_served {
-                        true => "too many tools there are connected",
-                        false => "it serves only tools on cluster nodes",
+                        true => "too many tools are connected from that node",
+                        false => "the service is available only on cluster nodes",
                     };
                     info!("a tool on {} cannot use the service {service}: {reason}", self.node);
                     self.hang_up(session);
@@ -133,7 +133,7 @@ impl Tools {
                 response => {
                     let reason = reason(response);
                     warn!(
-                        "remote node {node} shuts down with its resources still running: {reason}"
+                        "remote node {node} is shutting down with its resources still running: {reason}"
                     );
                     Proxied::ShutdownNack
                 }
@@ -183,7 +183,7 @@ impl Caller {
     }
 
     async fn refuse(&self, code: i32, reason: &str) {
-        info!("a request of {} is refused: {reason}", self.client);
+        info!("refused a request from {}: {reason}", self.client);
         self.respond(acknowledgement(code)).await;
     }
 
@@ -208,7 +208,8 @@ impl Caller {
         let requests = match Asked::read(message.root()) {
             Ok(Asked::Query { name, node }) => return self.values(name, node).await,
             Ok(Asked::Update { pattern: Some(pattern), .. }) => {
-                let reason = format!("attributes are not changed by a pattern ('{pattern}') here");
+                let reason = format!("updating attributes by pattern ('{pattern}') is not supported on \
+                    remote nodes");
                 return self.refuse(exit::USAGE, &reason).await;
             }
             Ok(Asked::Update { mut update, .. }) => {
@@ -275,7 +276,7 @@ impl Caller {
         };
         let is_query = matches!(call.operation, cib_store::Operation::Query { .. });
         let response = if only_reads && !is_query {
-            let reason = "this session may only read".to_owned();
+            let reason = "this session is read-only".to_owned();
             Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason }
         } else {
             self.ask(Request::Cib { operation: call.operation, force: call.force }).await
@@ -317,7 +318,7 @@ impl Caller {
             }
             // A tool sends this before it requests fencing.
             Ok(Asked::Notify { .. }) | Err(_) => {
-                return self.hang_up("remote nodes only see and clear the fencing history").await;
+                return self.hang_up("remote nodes can only view and clear the fencing history").await;
             }
             Ok(Asked::History { call, target }) => (call, target, Request::FencingHistory),
             Ok(Asked::Forget { call, target }) => {
@@ -338,7 +339,7 @@ impl Caller {
 
     /// Disconnects a tool that would otherwise wait forever for an event.
     async fn hang_up(&self, reason: &str) {
-        info!("{} is disconnected: {reason}", self.client);
+        info!("disconnecting {}: {reason}", self.client);
         let session = self.session.clone();
         // If the connection has ended, so has the session.
         let _ = self.outbound.send(Proxied::Destroy { session }).await;
@@ -346,7 +347,8 @@ impl Caller {
 
     async fn serve_controller(&self, message: &Doc) {
         let Ok(request) = controller::Request::read(message.root()) else {
-            let reason = "remote nodes only ask the controller about nodes; use a cluster node";
+            let reason = "remote nodes can query the controller only for node information; use a cluster \
+                node";
             return self.hang_up(reason).await;
         };
         self.respond(acknowledgement(exit::OK)).await;
@@ -442,7 +444,7 @@ fn frame_of(response: Response) -> Doc {
 async fn first(desk: &Desk, user: &str, client: String, request: Request) -> Response {
     let gone = || Response::Failed {
         code: exit::DISCONNECT,
-        reason: "the cluster node does not answer".to_owned(),
+        reason: "the cluster node does not respond".to_owned(),
     };
     match desk.ask(user, client, request).await {
         Ok(mut answers) => answers.recv().await.unwrap_or_else(gone),
@@ -453,7 +455,7 @@ async fn first(desk: &Desk, user: &str, client: String, request: Request) -> Res
 fn reason(response: Response) -> String {
     match response {
         Response::Failed { reason, .. } => reason,
-        _ => "the answer is not one to this request".to_owned(),
+        _ => "the response does not match the request".to_owned(),
     }
 }
 

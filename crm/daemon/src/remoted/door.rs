@@ -89,7 +89,7 @@ async fn listen(address: Option<&str>, port: u16) -> anyhow::Result<TcpListener>
     }
     match last {
         Some((address, error)) => Err(error).with_context(|| format!("cannot listen on {address}")),
-        None => bail!("PCMK_remote_address has no address"),
+        None => bail!("PCMK_remote_address resolves to no address"),
     }
 }
 
@@ -127,10 +127,10 @@ async fn admit(stream: TcpStream, from: SocketAddr, access: Access) -> Option<cr
     match accepted.await {
         Ok(Ok(connection)) => return Some(connection),
         // Port checks also connect and close immediately.
-        Ok(Err(Failure::Closed)) => debug!("{} has connected and left", from.ip()),
-        Ok(Err(failure)) => warn!("a connection from {} is refused: {failure}", from.ip()),
+        Ok(Err(Failure::Closed)) => debug!("{} connected and disconnected", from.ip()),
+        Ok(Err(failure)) => warn!("refused a connection from {}: {failure}", from.ip()),
         Err(_) => warn!(
-            "a connection from {} is refused: no TLS handshake within {} s",
+            "refused a connection from {}: no TLS handshake within {} s",
             from.ip(),
             HANDSHAKE_TIME.as_secs()
         ),
@@ -156,7 +156,7 @@ async fn serve(
                         let _ = events.send(event).await;
                     }
                     // Send no reply. Disconnecting would only make the cluster reconnect.
-                    Err(error) => warn!("a message from {} is ignored: {error}", from.ip()),
+                    Err(error) => warn!("ignoring a message from {}: {error}", from.ip()),
                 },
                 Err(failure) => break failure,
             },
@@ -173,7 +173,7 @@ async fn serve(
             }
         }
     };
-    info!("the connection from {} has ended: {failure}", from.ip());
+    info!("the connection from {} was closed: {failure}", from.ip());
     let _ = events.send(FromCluster::Ended(number)).await;
 }
 

@@ -77,13 +77,13 @@ impl Tools {
     ) -> Vec<Proxied> {
         let ClientRequest { who, request, answer } = asked;
         let Some(server) = server else {
-            let reason = "this is a remote node, and no cluster is connected to it at present; see \
-                          its connection resource with 'crm_mon' on a cluster node";
+            let reason = "this is a remote node, and no cluster is currently connected to it; check its \
+                connection resource with 'crm_mon' on a cluster node";
             reply(&answer, failed(exit::DISCONNECT, reason));
             return Vec::new();
         };
         if self.open.len() >= OPEN_MAX {
-            reply(&answer, failed(exit::BUSY, "too many tools are asking the cluster already"));
+            reply(&answer, failed(exit::BUSY, "too many requests to the cluster are pending"));
             return Vec::new();
         }
         let until = (!request.subscribes()).then(|| now + crm_ipc::time_for(&request) + GRACE);
@@ -114,8 +114,7 @@ impl Tools {
             }
             Proxied::Destroy { session } => {
                 if let Some(question) = self.open.remove(&session) {
-                    let reason = "the cluster node has ended the connection; what was asked for may \
-                                  still be done";
+                    let reason = "the cluster node closed the connection; the request may still take effect";
                     reply(&question.tool.answer, failed(exit::DISCONNECT, reason));
                 }
                 return Vec::new();
@@ -129,7 +128,7 @@ impl Tools {
             Way::Frames => {
                 let response = own::unwrap(message.root())
                     .and_then(|frame| crm_ipc::decode(frame.get(4..)?).ok())
-                    .unwrap_or_else(|| failed(76, "the cluster's answer was not understood"));
+                    .unwrap_or_else(|| failed(76, "cannot parse the cluster's response"));
                 let hears_on = tool.until.is_none() && !matches!(response, Response::Failed { .. });
                 if tool.answer.try_send(response).is_ok() && hears_on {
                     self.open.insert(session, Question { tool, way: Way::Frames });
@@ -155,8 +154,7 @@ impl Tools {
     pub(super) fn server_changed(&mut self) {
         self.node = None;
         for question in std::mem::take(&mut self.open).into_values() {
-            let reason = "the connection to the cluster has changed; what was asked for may still be \
-                          done";
+            let reason = "the connection to the cluster changed; the request may still take effect";
             reply(&question.tool.answer, failed(exit::DISCONNECT, reason));
         }
     }
@@ -169,7 +167,7 @@ impl Tools {
         };
         let ended = self.open.extract_if(.., is_over);
         let ended = ended.map(|(session, question)| {
-            let reason = "the cluster does not answer; what was asked for may still be done";
+            let reason = "the cluster did not respond; the request may still take effect";
             reply(&question.tool.answer, failed(exit::TIMEOUT, reason));
             Proxied::Destroy { session }
         });

@@ -15,16 +15,16 @@ impl Node {
         let size = postcard::to_extend(&request, Vec::new()).map_or(usize::MAX, |b| b.len());
         if size > REQUEST_MAX {
             let reason = format!(
-                "the request has {size} bytes, and {REQUEST_MAX} is the most that the members can \
-                 tell each other; make several smaller changes"
+                "the request size of {size} bytes exceeds the cluster message limit of {REQUEST_MAX}; \
+                 split it into smaller changes"
             );
             self.fail(id, exit::DATAERR, &reason);
             return;
         }
         let is_answered = matches!(request, Request::Info | Request::Absences | Request::Shutdown);
         if self.only_votes() && !is_answered {
-            let reason = "this node only votes (votes_only in corosync.conf), and does not know what the \
-                          cluster does: run this on another node";
+            let reason = "this is a vote-only node (votes_only in corosync.conf) and has no cluster \
+                status: run this command on another node";
             return self.fail(id, exit::DISCONNECT, reason);
         }
         if let Request::Cib { operation, force } = request {
@@ -41,7 +41,8 @@ impl Node {
             return;
         }
         if let Some(who_may) = reserved_for(&who, &request) {
-            let reason = format!("user {} may not do that, only {who_may} may", who.user);
+            let reason = format!("user {} is not permitted to make this request: it is restricted to \
+                {who_may}", who.user);
             return self.fail(id, exit::INSUFFICIENT_PRIVILEGES, &reason);
         }
         let request = self.with_known_names(request);
@@ -90,7 +91,7 @@ impl Node {
 
     fn permitted(&mut self, now: Instant, id: u64, who: Who, request: Request) {
         if !reads(&request) && self.is_behind() {
-            let reason = "too many requests wait for the ring; try again in a moment";
+            let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
         }
         match request {
@@ -174,7 +175,7 @@ impl Node {
                 self.shut_down(now);
             }
             Request::Alone(_) => {
-                let reason = "that is for daemons that run alone: in a cluster, change the CIB";
+                let reason = "this request is only for stand-alone daemons: in a cluster, change the CIB";
                 self.fail(id, exit::ERROR, reason);
             }
             Request::Cib { .. }
@@ -188,7 +189,7 @@ impl Node {
             | Request::CheckLogin { .. }
             | Request::History { .. }
             | Request::Subscribe => {
-                self.fail(id, exit::ERROR, "the daemon's driver answers that");
+                self.fail(id, exit::ERROR, "this request must be handled by the daemon's driver");
             }
         }
     }

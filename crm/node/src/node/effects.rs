@@ -69,8 +69,7 @@ impl Node {
                 {
                     let by = asked.as_ref().map_or("", |asked| &asked.who.client);
                     let text = format!(
-                        "{by} has changed or removed what the cluster itself keeps in the CIB: it \
-                         is written again"
+                        "{by} changed or removed CIB entries that the cluster maintains: restoring them"
                     );
                     self.effects.push_back(Effect::Log(Level::Notice, text));
                     self.attributes.handle(now, crm_attributes::Input::Refresh);

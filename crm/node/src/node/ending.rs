@@ -19,7 +19,7 @@ impl Node {
         if std::mem::replace(&mut self.ending, true) {
             return;
         }
-        let text = format!("{reason}: leaving the cluster at once, and stopping what runs here");
+        let text = format!("{reason}: leaving the cluster immediately and stopping local resources");
         self.effects.push_back(Effect::Log(Level::Error, text));
         self.effects.push_back(Effect::LeaveRing);
         // Resources on remote nodes keep running: the other members track them and take over the connections.
@@ -38,8 +38,8 @@ impl Node {
             return;
         }
         let text = format!(
-            "the CIB cannot be written to {reason}; this node keeps no more changes and leaves the \
-             cluster: check that the disk works and has room, then start the daemon again"
+            "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \
+             cluster: check that the disk works and has free space, then start the daemon again"
         );
         self.effects.push_back(Effect::Log(Level::Error, text));
         self.controller.handle(now, crm_controller::Input::Shutdown);
@@ -55,7 +55,7 @@ impl Node {
                 self.reply(id, response);
             }
             Input::Client { id, .. } | Input::Answered { id, .. } => {
-                let reason = "this node has left the cluster and stops what runs here; see its log";
+                let reason = "this node has left the cluster and is stopping its resources; see its log";
                 self.fail(id, exit::DISCONNECT, reason);
             }
             _ => {}
@@ -83,12 +83,12 @@ impl Node {
 
     fn ended(&mut self, left: Vec<String>) {
         let (level, text) = match &left[..] {
-            [] => (Level::Notice, "all that this node had started is stopped".to_owned()),
+            [] => (Level::Notice, "all resources started by this node are stopped".to_owned()),
             left => (
                 Level::Error,
                 format!(
-                    "{} could not be stopped and may still run here, beside what the other nodes \
-                     start: restart this host",
+                    "{} could not be stopped and may still be running here while other nodes recover them: \
+                     reboot this host",
                     left.join(", ")
                 ),
             ),

@@ -49,7 +49,7 @@ impl Node {
         }
         if self.asked_logs.len() >= ASKED_MAX {
             let reason =
-                "the members were asked for their logs too often; try again in a few seconds";
+                "rate limit for log queries exceeded; try again in a few seconds";
             return self.fail(client, exit::BUSY, reason);
         }
         let until = now + ANSWER_TIME;
@@ -118,7 +118,7 @@ impl Node {
             asked.told.get(id).cloned().unwrap_or_else(|| NodeLog {
                 node: name.clone(),
                 lines: Vec::new(),
-                lacks: Some("it does not answer".to_owned()),
+                lacks: Some("the node did not respond".to_owned()),
             })
         };
         let logs: Vec<NodeLog> = self.setup.nodes.iter().map(log_of).collect();

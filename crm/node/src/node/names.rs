@@ -164,12 +164,12 @@ impl Node {
     pub(super) fn set_nodes(&mut self, now: Instant, nodes: BTreeMap<NodeId, String>) {
         let own = self.name();
         let Some(name) = nodes.get(&self.setup.local) else {
-            return self.end(now, "corosync.conf does not contain this node any more");
+            return self.end(now, "this node is no longer listed in corosync.conf");
         };
         if name != own {
             let reason = format!(
-                "another node is called {own} as well: give both a `name` in corosync.conf, or this \
-                 host another name"
+                "another node is also named {own}: set a `name` for both in corosync.conf, or rename this \
+                 host"
             );
             return self.end(now, &reason);
         }

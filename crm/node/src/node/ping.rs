@@ -167,7 +167,7 @@ impl Node {
     fn fail_pings(&mut self, is_due: impl Fn(&Waiter) -> bool) {
         let due: Vec<Waiter> = self.pings.waiters.extract_if(.., |waiter| is_due(waiter)).collect();
         for Waiter { client, name, .. } in due {
-            self.fail(client, exit::TIMEOUT, &format!("{name} has not answered"));
+            self.fail(client, exit::TIMEOUT, &format!("{name} did not respond"));
         }
     }
 }

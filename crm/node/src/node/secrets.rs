@@ -88,12 +88,12 @@ impl Node {
     /// Handles a request to change a secret. Requires root and an encrypted ring.
     pub(super) fn keep_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
         if user != "root" {
-            let reason = format!("user {user} may not change secrets: only root may");
+            let reason = format!("user {user} is not permitted to change secrets: root is required");
             return self.fail(client, exit::INSUFFICIENT_PRIVILEGES, &reason);
         }
         if !self.setup.encrypted {
-            let reason = "secrets do not go over a ring that is not encrypted: set crypto_cipher \
-                          and crypto_hash in corosync.conf";
+            let reason = "cannot send secrets over an unencrypted ring: set crypto_cipher and crypto_hash \
+                in corosync.conf";
             return self.fail(client, exit::ERROR, reason);
         }
         if let Err(reason) = change.check() {
@@ -117,18 +117,17 @@ impl Node {
     /// result at the same point in the total order.
     fn may_change_secrets(&self, now: Instant) -> Result<(), String> {
         if !self.view.quorate {
-            return Err("secrets are not changed without quorum".to_owned());
+            return Err("cannot change secrets without quorum".to_owned());
         }
         if self.view.outnumbered {
             return Err(cib_store::OUTNUMBERED.to_owned());
         }
         if self.is_contested(now) {
-            let reason = "nodes that are lost may have quorum as well: secrets are not changed \
-                          before they are fenced";
+            let reason = "lost nodes may also have quorum: cannot change secrets until they are fenced";
             return Err(reason.to_owned());
         }
         if !self.secrets.compared {
-            let reason = "the members have just come together and compare their secrets: try again";
+            let reason = "the members are synchronizing their secrets after a membership change: try again";
             return Err(reason.to_owned());
         }
         Ok(())
@@ -244,8 +243,8 @@ impl Node {
         }
         if !self.secrets.compared {
             let text = format!(
-                "the disk has not answered within {} s which secrets this node has, so it joins as if \
-                 it had none: check the disk",
+                "reading this node's secrets from disk timed out after {} s, so the node joins as if it \
+                 had none: check the disk",
                 FILL_TIME.as_secs()
             );
             self.effects.push_back(Effect::Log(Level::Warning, text));
@@ -300,13 +299,13 @@ impl Node {
         let (level, text) = match error {
             None => (
                 Level::Info,
-                format!("the secret value of {place} was set while this node was away"),
+                format!("the secret value of {place} was set while this node was not a member"),
             ),
             Some(error) => (
                 Level::Warning,
                 format!(
-                    "the secret value of {place} is not brought up to date: {error}; run \
-                     'cibsecret sync' on another node once that is fixed"
+                    "cannot update the secret value of {place}: {error}; run 'cibsecret sync' on another \
+                     node once that is fixed"
                 ),
             ),
         };
@@ -334,7 +333,7 @@ impl Node {
             let before = asked.waiting.len();
             for lost in asked.waiting.difference(&stayed) {
                 let name = self.setup.nodes.get(lost).cloned().unwrap_or_default();
-                asked.errors.push(format!("node {name} was lost before it answered"));
+                asked.errors.push(format!("node {name} was lost before it responded"));
             }
             asked.waiting.retain(|id| stayed.contains(id));
             if asked.waiting.len() < before {

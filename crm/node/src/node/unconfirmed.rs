@@ -60,8 +60,8 @@ impl Node {
             }
             Err(why) if why != self.unconfirmed.told => {
                 let text = format!(
-                    "nobody has confirmed the change of the configuration in time, and it cannot be taken \
-                     back: {why}; undo that change as well, or run 'systole confirm' to keep both"
+                    "the configuration change was not confirmed in time and cannot be rolled back: {why}; \
+                     undo that change as well, or run 'systole confirm' to keep both"
                 );
                 self.effects.push_back(Effect::Log(Level::Warning, text));
                 self.unconfirmed.told = why;
@@ -72,16 +72,16 @@ impl Node {
 
     /// Handles the result of a rollback attempt.
     pub(super) fn tried_to_take_back(&mut self, result: Result<(), StoreError>) {
-        const WHAT: &str = "nobody has confirmed the change of the configuration in time";
+        const WHAT: &str = "the configuration change was not confirmed in time";
         let (level, text) = match result {
-            Ok(()) => (Level::Notice, format!("{WHAT}: it was taken back")),
+            Ok(()) => (Level::Notice, format!("{WHAT}: it was rolled back")),
             // The rollback raced with a configuration or membership change. It is retried if the change is
             // still unconfirmed.
             Err(error) if matches!(error.kind, ErrorKind::NoSuchItem | ErrorKind::Overtaken) => {
                 return;
             }
             Err(error) => {
-                (Level::Error, format!("{WHAT}, and taking it back was refused: {error}"))
+                (Level::Error, format!("{WHAT}, and the rollback was refused: {error}"))
             }
         };
         self.effects.push_back(Effect::Log(level, text));

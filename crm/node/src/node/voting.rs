@@ -103,7 +103,8 @@ impl Node {
         }
         if self.executor.runs_anything() {
             let reason =
-                "this node only votes (votes_only in corosync.conf), and something still runs here";
+                "this is a vote-only node (votes_only in corosync.conf), but resources are still running \
+                 here";
             self.end(now, reason);
             self.handle_ending(now, input);
             return None;
@@ -116,7 +117,7 @@ impl Node {
                 self.send(Message::VotesOnly { view: view.id, nodes: vec![self.setup.local] });
                 let members = self.members(&view).join(", ");
                 let quorum = if view.quorate { "with quorum" } else { "without quorum" };
-                let text = format!("members: {members} ({quorum}); this node only votes");
+                let text = format!("members: {members} ({quorum}); this node is vote-only");
                 self.effects.push_back(Effect::Log(Level::Notice, text));
             }
             Input::Delivered(delivered) if delivered.sender == self.setup.local => {
@@ -148,7 +149,7 @@ impl Node {
         let is_there = |node: NodeId| present.contains(&node) || view.members.contains(&node);
         for node in known.into_iter().filter(|node| !is_there(*node)) {
             let name = self.name_of(node).unwrap_or_else(|| node.to_string());
-            let text = format!("node {name}, which only votes, left the membership");
+            let text = format!("vote-only node {name} left the membership");
             self.effects.push_back(Effect::Log(Level::Notice, text));
             self.controller.handle(now, crm_controller::Input::VoterLost);
         }
@@ -177,8 +178,7 @@ impl Node {
             self.voters.has_stopped(sender);
             self.forget_removed(now);
         } else if view >= self.view.id && nodes.contains(&self.setup.local) {
-            let text = "the corosync.conf of the other members says that this node only votes, which \
-                        applies from now on";
+            let text = "this node is now vote-only, as specified by the other members' corosync.conf";
             self.effects.push_back(Effect::Log(Level::Warning, text.to_owned()));
             let name = self.name().to_owned();
             self.voters.nodes.insert(self.setup.local, name);

@@ -97,7 +97,7 @@ impl Node {
                     Err(reason) => Err(reason),
                 }
             }
-            action => Err(format!("fence_watchdog cannot do '{action}'")),
+            action => Err(format!("fence_watchdog does not support '{action}'")),
         };
         let result = result.map_err(Into::into);
         self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
@@ -112,7 +112,8 @@ impl Node {
         let named = self.setup.nodes.iter().find(|(_, name)| name.eq_ignore_ascii_case(target));
         let (id, name) = named.ok_or_else(|| {
             format!(
-                "{target} is not a cluster node, so no watchdog restarts it: give it a fence device"
+                "{target} is not a cluster node, so no watchdog restarts it: configure a fence device for \
+                 it"
             )
         })?;
         let (id, name) = (*id, name.clone());
@@ -123,18 +124,19 @@ impl Node {
             WatchdogOf::Armed(within) => within,
             // All nodes had a watchdog when the cluster was last complete.
             WatchdogOf::Unknown if cib_model::cluster_options(root, at).flag("have-watchdog") => {
-                own.ok_or("this node has no watchdog to compare with")?
+                own.ok_or("the target's watchdog timeout is unknown, and this node has no watchdog to \
+                    infer it from")?
             }
             WatchdogOf::Unknown | WatchdogOf::None => {
                 return Err(format!(
-                    "node {name} is not known to have an armed watchdog, so waiting is no proof \
-                     that it is down"
+                    "node {name} is not known to have an armed watchdog, so waiting does not prove that it \
+                     is down"
                 ));
             }
         };
         let incarnation = self.controller.incarnation(&name);
         if self.view.members.contains(&id) {
-            let reason = "it is to be fenced, and its watchdog is the only device";
+            let reason = "the node must be fenced, and its watchdog is the only fence device";
             self.send(Message::Restart { node: id, incarnation, reason: reason.to_owned() });
         }
         let options = cib_model::cluster_options(self.cib().root(), at);
@@ -153,18 +155,18 @@ impl Node {
             let fate = is_member.then(|| controller.fate(wait.target, wait.incarnation));
             let result = if !view.quorate || !view.sole {
                 Err(format!(
-                    "node {name} may have quorum as well, so its watchdog need not restart it: add \
-                     a fence device, more nodes, or a witness to which Systole connects in place of \
+                    "node {name} may also have quorum, so its watchdog is not guaranteed to restart it: \
+                     add a fence device, more nodes, or a witness to which Systole connects instead of \
                      corosync-qdevice"
                 ))
             } else if fate == Some(Fate::Over) {
                 Ok(String::new())
             } else if fate == Some(Fate::Succeeded) {
-                Err(format!("node {name} is back, and what ran there may still run"))
+                Err(format!("node {name} has rejoined, and its resources may still be running"))
             } else if fate == Some(Fate::Alive) && wait.since.is_some() {
-                Err(format!("node {name} is back and was not restarted"))
+                Err(format!("node {name} has rejoined without a restart"))
             } else if now >= wait.until {
-                Err(format!("node {name} has not restarted in time"))
+                Err(format!("node {name} did not restart in time"))
             } else if !is_member && now >= *wait.since.get_or_insert(now) + wait.within {
                 Ok(String::new())
             } else {

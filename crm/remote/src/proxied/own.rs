@@ -67,7 +67,7 @@ pub fn from_node(request: Request, node: &str) -> Result<Request, Response> {
         | Request::Readiness
         | Request::Subscribe => request,
         _ => {
-            let reason = "this is possible only on a node of the cluster itself".to_owned();
+            let reason = "this request is supported only on a cluster node".to_owned();
             return Err(Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason });
         }
     })

@@ -71,8 +71,8 @@ fn why(plan: &Ordered, action: ActionIx, possible: bool) -> String {
     let r = &plan[rsc];
     let moves = r.assigned_node().filter(|to| Some(*to) != a.node && !r.active.is_empty());
     match a.task {
-        task::MONITOR if a.interval == 0 => "not yet known whether it is active there".to_owned(),
-        task::MONITOR => "recurring check while it runs".to_owned(),
+        task::MONITOR if a.interval == 0 => "its state on that node is not known yet".to_owned(),
+        task::MONITOR => "recurring monitor of a running resource".to_owned(),
         task::NOTIFY => "instances are notified of each other's actions".to_owned(),
         task::STOP if r.is(RscFlags::FAILED) => "it failed".to_owned(),
         task::STOP if moves.is_some() => {

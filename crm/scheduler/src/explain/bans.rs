@@ -78,7 +78,7 @@ fn by_kind(plan: &Ordered, rsc: RscIx, collective: Option<RscIx>, node: NodeIx) 
     if let Some(collective) = collective {
         let (id, score) = (&plan[collective].id, plan[collective].allowed.score(node));
         if r.is(RscFlags::REMOVED) {
-            return format!("{id} has more active instances than it may have");
+            return format!("{id} has more active instances than allowed");
         }
         if plan.is_bundled(rsc) && !r.is(RscFlags::REPLICA_CONTAINER) {
             return "it runs only with its replica of the bundle".to_owned();
@@ -89,7 +89,7 @@ fn by_kind(plan: &Ordered, rsc: RscIx, collective: Option<RscIx>, node: NodeIx) 
                 return format!("the score of {id} is negative, so no instance runs there");
             }
             Some(_) if places(plan, collective).contains(&node) => {
-                return format!("the node has as many instances of {id} as it may have");
+                return format!("the node already has the maximum number of instances of {id}");
             }
             Some(_) => {}
         }
@@ -149,7 +149,7 @@ pub(super) fn primary_text(plan: &Ordered, coloc: &Coloc) -> String {
         }
         (None, []) => format!("{id}, which is blocked"),
         (None, nodes) => format!("{id} (on {})", names(plan, nodes)),
-        (Some(role), []) => format!("{id} in the {role} role, which no instance gets"),
+        (Some(role), []) => format!("{id} in the {role} role, which is not assigned to any instance"),
         (Some(role), nodes) => format!("{id} in the {role} role (on {})", names(plan, nodes)),
     }
 }

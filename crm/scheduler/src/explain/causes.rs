@@ -156,7 +156,7 @@ impl Causes<'_> {
             text.push_str(&format!(", '{reason}'"));
         }
         if what == "stop" && !plan.config.fencing_enabled {
-            text.push_str("; as fencing is disabled, an operator has to stop it");
+            text.push_str("; because fencing is disabled, an operator must stop it");
         }
         text.push_str(&format!(
             " (once that is fixed: systole resource cleanup {id} --node {node})"

@@ -232,7 +232,7 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
             (format!("{name} joined after quorum was lost (no-quorum-policy=freeze)"), None)
         }
         Reason::UnfencingFailed => (
-            format!("{name} could not be unfenced; 'systole stonith history' has the reason"),
+            format!("{name} could not be unfenced; see 'systole stonith history' for the reason"),
             None,
         ),
         Reason::Unreachable(text) => (text.to_string(), None),
@@ -315,7 +315,7 @@ pub(super) fn failed(plan: &Ordered, rsc: RscIx, node: NodeIx, what: &str) -> St
     let op = plan.op(found.op);
     let name = op.operation().unwrap_or("operation");
     let code = op.rc.unwrap_or(-1);
-    let mut text = format!("{what}: {name} ended with {code}");
+    let mut text = format!("{what}: {name} returned {code}");
     text.push_str(&format!(" ({})", cib_model::exit_status_text(code).to_lowercase()));
     if let Some(reason) = op.exit_reason().filter(|r| !r.is_empty()) {
         text.push_str(&format!(", '{reason}'"));

@@ -51,12 +51,12 @@ impl Graph<'_> {
         let id = self.printable_id(rsc);
         match self[rsc].is(RscFlags::BLOCKED) {
             true => format!(
-                "{id} is blocked after a failure: stop it by hand, then run 'systole resource \
-                 cleanup {id}'"
+                "{id} is blocked after a failure: stop it manually, then run 'systole resource cleanup \
+                 {id}'"
             ),
             false => format!(
-                "{id} is not managed, and others wait for its stop: run 'systole resource manage \
-                 {id}', or stop it by hand"
+                "{id} is not managed, and other resources are waiting for it to stop: run 'systole \
+                 resource manage {id}', or stop it manually"
             ),
         }
     }

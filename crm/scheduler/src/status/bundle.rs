@@ -34,7 +34,7 @@ impl Status {
         let limit = instance_limit(self.node_order.len(), bundle.replicas_per_host);
         if bundle.replicas > limit {
             let text = format!(
-                "Making no more than {limit} replicas of {} (replicas={})",
+                "Creating at most {limit} replicas of {} (replicas={})",
                 self[rsc].id, bundle.replicas
             );
             self.error(text);

@@ -414,7 +414,7 @@ impl Status {
         let limit = instance_limit(self.node_order.len(), self[rsc].clone.node_max);
         if self[rsc].clone.max > limit {
             let text = format!(
-                "Making no more than {limit} instances of {} (clone-max={})",
+                "Creating at most {limit} instances of {} (clone-max={})",
                 self[rsc].id, self[rsc].clone.max
             );
             self.error(text);
