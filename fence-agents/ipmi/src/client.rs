@@ -160,7 +160,7 @@ impl Client {
             return Err(Error::Unusable(reason));
         }
         if config.suites.is_empty() {
-            return Err(Error::Unusable("no cipher suite is given".into()));
+            return Err(Error::Unusable("no cipher suite is specified".into()));
         }
         let mut client = Self {
             attempts: Attempts::new(now, config.timing.login_timeout, &config.suites),

@@ -19,8 +19,8 @@ pub enum Error {
     },
     /// There was no response: the BMC is off or frozen, or the network is broken.
     #[error(
-        "no answer from the BMC within {:.1} s while {during}: check its power and network, and \
-         reset it if it hangs",
+        "no response from the BMC within {:.1} s while {during}: check its power and network, and reset it \
+         if it hangs",
         .waited.as_secs_f32()
     )]
     NoAnswer {
@@ -31,7 +31,7 @@ pub enum Error {
     #[error("wrong password for user \"{user}\" (or wrong BMC key)")]
     WrongPassword { user: String },
     /// The BMC has no such user.
-    #[error("the BMC does not know the user \"{user}\", or the user may not log in over the LAN")]
+    #[error("user \"{user}\" does not exist on the BMC, or may not log in over the LAN")]
     UnknownUser { user: String },
     /// The user lacks the required privilege.
     #[error("insufficient privilege: user \"{user}\" may not {what}")]
@@ -41,13 +41,13 @@ pub enum Error {
         what: String,
     },
     /// There is no common cipher suite.
-    #[error("the BMC accepts none of the cipher suites {tried}; enable one of them there")]
+    #[error("the BMC accepts none of the cipher suites {tried}; enable one of them on the BMC")]
     NoCipherSuite {
         /// Numbers of the suites that were offered.
         tried: String,
     },
     /// The BMC's maximum number of sessions is reached.
-    #[error("the BMC has no free session: close others, or wait until they expire")]
+    #[error("the BMC has no free session: close other sessions, or wait until they expire")]
     NoFreeSession,
     /// The BMC refused a step of the login.
     #[error("the BMC refused {during} with status {status:#04x}")]
@@ -107,14 +107,14 @@ impl Error {
 fn completion_text(code: u8) -> &'static str {
     match code {
         0xc0 => "busy",
-        0xc1 | 0xc2 => "command not known",
-        0xc3 => "took too long",
+        0xc1 | 0xc2 => "invalid command",
+        0xc3 => "timed out",
         0xc4 => "out of space",
         0xcc => "invalid data",
         0xce | 0xd0..=0xd2 => "not ready",
         0xd3 => "destination unavailable",
         0xd4 => "insufficient privilege",
-        0xd5 => "not possible in the present state",
+        0xd5 => "not supported in the present state",
         0xff => "unspecified error",
         _ => "error",
     }

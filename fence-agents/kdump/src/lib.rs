@@ -58,7 +58,7 @@ fn act(name: &str, options: &Options) -> Result<(), String> {
         Action::Monitor => return find_crash_kernel(),
         Action::Off => {
             let from = listen::wait_for_dump(options)?;
-            print(&format!("Success: {from} writes a crash dump"));
+            print(&format!("Success: {from} is writing a crash dump"));
         }
     }
     Ok(())
@@ -68,8 +68,8 @@ fn find_crash_kernel() -> Result<(), String> {
     if read_to_string(CRASH_KERNEL).is_ok_and(|text| text.trim() == "1") {
         return Ok(());
     }
-    let reason = "no crash kernel is loaded on this node, so it would write no dump: install and start kdump, \
-                  and reserve memory for it with crashkernel= on the kernel's command line";
+    let reason = "no crash kernel is loaded on this node, so it cannot write a dump: install and start \
+        kdump, and reserve memory for it with crashkernel= on the kernel command line";
     Err(reason.to_owned())
 }
 

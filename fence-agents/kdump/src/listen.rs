@@ -39,9 +39,9 @@ fn addresses(options: &Options) -> Result<Vec<IpAddr>, String> {
     });
     if found.is_empty() {
         let why =
-            if unknown.is_empty() { "none of this family".to_owned() } else { unknown.join("; ") };
+            if unknown.is_empty() { "no address in this address family".to_owned() } else { unknown.join("; ") };
         return Err(format!(
-            "the address from which {} would send is not known ({why}): add the node to /etc/hosts, or set \
+            "cannot determine the source address of {} ({why}): add the node to /etc/hosts, or set \
              pcmk_host_argument=nodename and its address in pcmk_host_map",
             options.nodes.join(", ")
         ));
@@ -124,7 +124,7 @@ pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
             let (is_valid, is_node) = (is_message(&buffer[..length]), from.contains(&sender));
             if options.verbose {
                 let what = if is_valid { "a message" } else { "an invalid message" };
-                let whose = if is_node { "the node" } else { "a stranger" };
+                let whose = if is_node { "the node" } else { "an unknown host" };
                 eprintln!("{what} from {sender}, which is {whose}");
             }
             match is_valid {
@@ -139,7 +139,7 @@ pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
 fn silence(options: &Options, from: &[IpAddr], stranger: Option<IpAddr>) -> String {
     let from: Vec<String> = from.iter().map(ToString::to_string).collect();
     let mut text = format!(
-        "{} has not said within {} s that it writes a crash dump (from {}, to UDP port {})",
+        "no crash dump notification from {} within {} s (expected from {}, on UDP port {})",
         options.nodes.join(", "),
         options.timeout.as_secs_f32(),
         from.join(", "),
@@ -147,8 +147,9 @@ fn silence(options: &Options, from: &[IpAddr], stranger: Option<IpAddr>) -> Stri
     );
     if let Some(stranger) = stranger {
         text += &format!(
-            "; {stranger} has said so, which is not known as an address of the node: if it is one, add it to \
-             /etc/hosts, or set pcmk_host_argument=nodename and the addresses in pcmk_host_map"
+            "; a notification arrived from {stranger}, which is not a known address of the node: if it \
+             belongs to the node, add it to /etc/hosts, or set pcmk_host_argument=nodename and the \
+             addresses in pcmk_host_map"
         );
     }
     text

@@ -7,9 +7,9 @@ use fence_agents_options::{Agent, Given, Spec, spec};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for nodes that write a crash dump",
-    long: "Waits until a lost node says that it writes a crash dump (fence_kdump_send). Nothing else runs \
-           there any more, so it counts as fenced and keeps its power. It switches nothing: a second fencing \
-           level is needed for nodes that fail in another way.",
+    long: "Waits for a lost node to report that it is writing a crash dump (fence_kdump_send). Only the \
+        crash kernel runs at that point, so the node counts as fenced and stays powered on. The agent \
+        does not control power: a second fencing level is needed for other kinds of failure.",
     specs: SPECS,
     actions: &["name=\"off\"", "name=\"monitor\"", "name=\"metadata\"", "name=\"validate-all\""],
 };
@@ -23,7 +23,7 @@ const SPECS: &[Spec] = &[
         "node",
         Text,
         None,
-        "Names or addresses from which the node may send, separated by commas",
+        "Comma-separated host names or source addresses of the node",
     ),
     spec("ipport", Some('p'), "ipport", "port", Integer, Some("7410"), "UDP port to listen on"),
     spec(
@@ -33,9 +33,9 @@ const SPECS: &[Spec] = &[
         "family",
         Choice(&["auto", "ipv4", "ipv6"]),
         Some("auto"),
-        "Which addresses of the node count",
+        "Address family to accept",
     ),
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "What to do"),
+    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action"),
     spec(
         "timeout",
         Some('t'),
@@ -43,8 +43,8 @@ const SPECS: &[Spec] = &[
         "seconds",
         Seconds,
         Some("60"),
-        "How long to wait for a message. The next fencing level is tried only after that, so it should be \
-         just longer than the crash kernel takes to start",
+        "Timeout for the notification. The next fencing level is tried only after it expires, so it should \
+         be slightly longer than the crash kernel's boot time",
     ),
     spec("verbose", Some('v'), "verbose", "", Switch, None, "Log every message"),
     spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
@@ -92,8 +92,8 @@ impl Options {
             "validate-all" => Action::ValidateAll,
             action => {
                 return Err(format!(
-                    "this agent cannot do \"{action}\": it only waits for a node that writes a crash dump \
-                     (off)"
+                    "action \"{action}\" is not supported: this agent only waits for a crash dump \
+                     notification (off)"
                 ));
             }
         };
@@ -101,19 +101,19 @@ impl Options {
             "auto" => Family::Any,
             "ipv4" => Family::V4,
             "ipv6" => Family::V6,
-            family => return Err(format!("family={family}: use auto, ipv4 or ipv6")),
+            family => return Err(format!("invalid family={family}: use auto, ipv4 or ipv6")),
         };
         let names = text("nodename").split(',').map(str::trim);
         let nodes: Vec<String> = names.filter(|n| !n.is_empty()).map(str::to_owned).collect();
         if action == Action::Off && nodes.is_empty() {
-            return Err("the node is missing: set nodename".to_owned());
+            return Err("no node is specified: set nodename".to_owned());
         }
         let timeout = given.seconds("timeout")?;
         if timeout.is_zero() {
-            return Err("timeout=0: nothing can be heard in no time".to_owned());
+            return Err("timeout=0 is invalid: the timeout must be positive".to_owned());
         }
         let port = text("ipport").parse().ok().filter(|port| *port > 0);
-        let port = port.ok_or_else(|| format!("ipport={} is not a port", text("ipport")))?;
+        let port = port.ok_or_else(|| format!("ipport={} is not a valid port", text("ipport")))?;
         Ok(Options { action, nodes, port, family, timeout, verbose: given.is_on("verbose") })
     }
 }

@@ -94,7 +94,7 @@ pub fn usage(name: &str, agent: &Agent) -> String {
     let name_of = |action: &&str| action.split('"').nth(1).unwrap_or_default().to_owned();
     let actions: Vec<String> = agent.actions.iter().map(name_of).collect();
     text.push_str(&format!(
-        "Actions: {}\nWithout options they are read from standard input, as name=value lines.",
+        "Actions: {}\nWithout arguments, options are read from standard input as name=value lines.",
         actions.join(", ")
     ));
     text

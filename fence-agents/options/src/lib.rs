@@ -72,7 +72,7 @@ pub const fn spec(
 
 /// Concatenates two option tables into one of length `N`.
 pub const fn join<const N: usize>(first: &[Spec], second: &[Spec]) -> [Spec; N] {
-    assert!(first.len() + second.len() == N, "the joined table has another length");
+    assert!(first.len() + second.len() == N, "the joined table has the wrong length");
     let mut all = [first[0]; N];
     let mut at = 0;
     while at < N {

@@ -15,11 +15,11 @@ pub type Password = Zeroizing<Vec<u8>>;
 
 /// The options. An agent adds its own with [`fence_agents_options::join`].
 pub const SPECS: [Spec; 20] = [
-    spec("action", Some('o'), "action", "action", Text, Some("reboot"), "What to do").required(),
-    spec("ip", Some('a'), "ip", "ip", Text, None, "Address or name of the BMC").formerly("ipaddr"),
-    spec("username", Some('l'), "username", "name", Text, None, "Name of the user")
+    spec("action", Some('o'), "action", "action", Text, Some("reboot"), "Fencing action").required(),
+    spec("ip", Some('a'), "ip", "ip", Text, None, "IP address or host name of the BMC").formerly("ipaddr"),
+    spec("username", Some('l'), "username", "name", Text, None, "Login name")
         .formerly("login"),
-    spec("password", Some('p'), "password", "password", Text, None, "Password of the user")
+    spec("password", Some('p'), "password", "password", Text, None, "Login password")
         .formerly("passwd"),
     spec(
         "password_script",
@@ -31,7 +31,7 @@ pub const SPECS: [Spec; 20] = [
         "Shell command that prints the password",
     )
     .formerly("passwd_script"),
-    spec("port_as_ip", None, "port-as-ip", "", Switch, None, "The plug is the BMC's address"),
+    spec("port_as_ip", None, "port-as-ip", "", Switch, None, "Use the plug as the BMC's address"),
     spec(
         "login_timeout",
         None,
@@ -39,7 +39,7 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("5"),
-        "Time limit for each step of the login; 0 for none",
+        "Timeout for each login step; 0 disables it",
     ),
     spec(
         "power_timeout",
@@ -48,9 +48,9 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("20"),
-        "Time limit for the power state to change, and for retries while the BMC is busy; 0 for none",
+        "Timeout for a power state change, and for retries while the BMC is busy; 0 disables it",
     ),
-    spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Pause after a command"),
+    spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Delay after a power command"),
     spec(
         "stonith_status_sleep",
         None,
@@ -58,7 +58,7 @@ pub const SPECS: [Spec; 20] = [
         "seconds",
         Seconds,
         Some("0.1"),
-        "First interval at which the power state is polled; it grows to 1 s",
+        "Initial polling interval for the power state; backs off to 1 s",
     ),
     spec(
         "retry_on",
@@ -69,8 +69,8 @@ pub const SPECS: [Spec; 20] = [
         Some("1"),
         "Number of attempts to power on",
     ),
-    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Pause before fencing"),
-    spec("quiet", Some('q'), "quiet", "", Switch, None, "Print no warnings and errors"),
+    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Delay before fencing"),
+    spec("quiet", Some('q'), "quiet", "", Switch, None, "Suppress warnings and errors"),
     spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
     spec("help", Some('h'), "help", "", Switch, None, "Print this help"),
     spec("verbose", Some('v'), "verbose", "", Switch, None, "Ignored"),
@@ -84,7 +84,8 @@ pub const SPECS: [Spec; 20] = [
         "true/false",
         Text,
         None,
-        "Lift login_timeout, shell_timeout and power_timeout. By default, a cluster's own timeout replaces them",
+        "Disable login_timeout, shell_timeout and power_timeout. By default, the cluster's own timeout \
+         replaces them",
     ),
 ];
 

@@ -133,8 +133,8 @@ impl<E: fmt::Display> fmt::Display for Failure<E> {
             ),
             Self::NotReached { command, waited, last_error: None } => write!(
                 f,
-                "the BMC accepted \"{}\", but after {:.1} s the power is still {}: reset the BMC, or raise \
-                 power_timeout if the host takes longer",
+                "the BMC accepted \"{}\", but after {:.1} s the power is still {}: reset the BMC, or \
+                 increase power_timeout if the host needs more time",
                 command.name(),
                 waited.as_secs_f32(),
                 if *command == Command::On { "off" } else { "on" }

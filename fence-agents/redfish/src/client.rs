@@ -78,7 +78,7 @@ impl Client {
         password: &[u8],
     ) -> Result<Client, String> {
         let password = std::str::from_utf8(password)
-            .map_err(|_| "the password is not valid UTF-8, which Redfish needs".to_owned())?;
+            .map_err(|_| "the password is not valid UTF-8, which Redfish requires".to_owned())?;
         let mut tls = TlsConfig::builder()
             .unversioned_rustls_crypto_provider(provider())
             .disable_verification(options.insecure);
@@ -197,7 +197,7 @@ impl Client {
                 Err(Error::WrongPassword { user: self.user.clone() })
             }
             (200..=299 | 404 | 405 | 501, _) => {
-                let message = "it allows neither basic authentication nor sessions".to_owned();
+                let message = "the BMC supports neither basic authentication nor sessions".to_owned();
                 Err(answer.refusal(format!("POST {uri}"), Some(message)))
             }
             _ => Err(answer.refusal(format!("POST {uri}"), answer.message())),
@@ -215,7 +215,7 @@ impl Client {
                 _ => return Ok(answer),
             }
         }
-        let reason = format!("it redirects more than {REDIRECTS_MAX} times");
+        let reason = format!("more than {REDIRECTS_MAX} redirects");
         Err(Error::Invalid { request: format!("{method} {uri}"), reason })
     }
 
@@ -287,14 +287,14 @@ impl Client {
         };
         match error {
             ureq::Error::Timeout(Timeout::Connect | Timeout::Resolve) => {
-                unreachable(&format!("no connection within {:.1} s", waited.as_secs_f32()))
+                unreachable(&format!("connection timed out after {:.1} s", waited.as_secs_f32()))
             }
             ureq::Error::Timeout(_) => Error::NoAnswer { address, request, waited },
-            ureq::Error::HostNotFound => unreachable("its name is not known"),
-            ureq::Error::ConnectionFailed => unreachable("it accepts no connection"),
+            ureq::Error::HostNotFound => unreachable("cannot resolve the host name"),
+            ureq::Error::ConnectionFailed => unreachable("connection failed"),
             ureq::Error::BodyExceedsLimit(limit) => Error::Invalid {
                 request,
-                reason: format!("it is longer than {} KiB", limit / 1024),
+                reason: format!("the body exceeds {} KiB", limit / 1024),
             },
             ureq::Error::Io(error) => {
                 let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
@@ -374,7 +374,7 @@ impl Answer {
     }
 }
 
-#[expect(deprecated, reason = "it lacks post-quantum algorithms, which BMCs do not know")]
+#[expect(deprecated, reason = "the provider omits post-quantum algorithms, which BMCs do not support")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
@@ -382,14 +382,14 @@ fn provider() -> Arc<CryptoProvider> {
 /// Why a certificate is not trusted.
 fn distrust(error: &CertificateError) -> String {
     let reason = match error {
-        CertificateError::UnknownIssuer => "its issuer is not known",
+        CertificateError::UnknownIssuer => "unknown issuer",
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "it is for another address"
+            "issued for a different address"
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "certificate has expired",
         // The library has no variant for this case, although most BMCs ship such a certificate.
         CertificateError::Other(other) if other.to_string().contains("CaUsedAsEndEntity") => {
-            "it is self-signed"
+            "self-signed certificate"
         }
         other => return other.to_string(),
     };

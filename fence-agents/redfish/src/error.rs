@@ -10,31 +10,32 @@ pub(crate) enum Error {
     #[error("BMC {address} is unreachable: {reason}; check its address, power and network")]
     Unreachable { address: String, reason: String },
     #[error(
-        "no answer from BMC {address} to {request} within {:.1} s: check its power and network, and reset it \
-         if it hangs",
+        "no response from BMC {address} to {request} within {:.1} s: check its power and network, and \
+         reset it if it hangs",
         .waited.as_secs_f32()
     )]
     NoAnswer { address: String, request: String, waited: Duration },
     #[error(
-        "the certificate of BMC {address} is not trusted ({reason}): install one in the BMC that an authority \
-         has signed which this system trusts, or set ssl_insecure=1"
+        "the certificate of BMC {address} is not trusted ({reason}): install a certificate from a CA that \
+         this system trusts on the BMC, or set ssl_insecure=1"
     )]
     Untrusted { address: String, reason: String },
     #[error(
-        "no TLS connection with BMC {address}: {reason}; check ipport. The built-in agent needs TLS 1.2 or later with \
-         ECDHE key exchange: enable that in the BMC, or use fence_redfish of the package fence-agents"
+        "TLS connection to BMC {address} failed: {reason}; check ipport. The built-in agent requires TLS \
+         1.2 or later with ECDHE key exchange: enable it on the BMC, or use fence_redfish from the \
+         fence-agents package"
     )]
     Tls { address: String, reason: String },
     #[error(
-        "BMC {address} has closed the connection without an answer to {request}: check ipport, and reset the \
-         BMC if that persists"
+        "BMC {address} closed the connection without responding to {request}: check ipport, and reset the \
+         BMC if the problem persists"
     )]
     Closed { address: String, request: String },
     #[error("wrong password for user \"{user}\", or the user may not log in")]
     WrongPassword { user: String },
-    #[error("user \"{user}\" may not do {request}: give the user the role Operator")]
+    #[error("permission denied for user \"{user}\" on {request}: give the user the role Operator")]
     Forbidden { user: String, request: String },
-    #[error("the BMC has nothing at {path}: check ip, redfish_uri and systems_uri")]
+    #[error("{path} was not found on the BMC: check ip, redfish_uri and systems_uri")]
     NotFound { path: String },
     #[error("the BMC refused {request} with HTTP status {status}{message}")]
     Refused {
@@ -45,23 +46,23 @@ pub(crate) enum Error {
         is_temporary: bool,
         retry_after: Duration,
     },
-    #[error("the BMC's answer to {request} is not valid: {reason}")]
+    #[error("the BMC's response to {request} is not valid: {reason}")]
     Invalid { request: String, reason: String },
     #[error(
-        "BMC {address} refers to {to}, which is not followed because it would get the password: if that is \
-         the BMC, set ip and ipport to it"
+        "BMC {address} refers to {to}, which is not followed to avoid disclosing the password: if that \
+         address is the BMC, set ip and ipport to it"
     )]
     Elsewhere { address: String, to: String },
     #[error(
-        "it is not clear which system behind this BMC to fence: name it with systems_uri, or map the nodes to \
-         the systems with pcmk_host_map. They are {systems}"
+        "cannot determine which system of this BMC to fence: set systems_uri, or map the nodes to the \
+         systems with pcmk_host_map. Available systems: {systems}"
     )]
     Unclear { systems: String },
-    #[error("there is no system behind this BMC")]
+    #[error("the BMC manages no systems")]
     NoSystem,
-    #[error("the BMC says that the power is \"{state}\", which is neither on nor off")]
+    #[error("the BMC reports the power state \"{state}\", which is neither on nor off")]
     UnknownState { state: String },
-    #[error("the BMC cannot do \"{wanted}\" with this system: it only allows {allowed}")]
+    #[error("the BMC does not support \"{wanted}\" for this system: it only allows {allowed}")]
     NotAllowed { wanted: &'static str, allowed: String },
 }
 

@@ -5,8 +5,8 @@ use fence_agents_options::{Agent, Given, Spec, join, spec};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for Redfish",
-    long: "Switches a host's power through its BMC, with Redfish over HTTPS. Succeeds only once the BMC has \
-           reported the requested power state.",
+    long: "Controls a host's power through its BMC, using Redfish over HTTPS. Succeeds only after the BMC \
+        reports the requested power state.",
     specs: &join::<30>(&fence_agents_power::SPECS, &OWN),
     actions: fence_agents_power::ACTIONS,
 };
@@ -21,8 +21,8 @@ const OWN: [Spec; 10] = [
         "system",
         Text,
         None,
-        "Which of several systems behind the BMC: the last part of its URI. With port_as_ip, the BMC's \
-         address",
+        "System to fence if the BMC manages several: the last segment of its URI. With port_as_ip, the \
+         BMC's address",
     )
     .formerly("port"),
     spec("nodename", None, "nodename", "name", Text, None, "Name of the node; the cluster sets it"),
@@ -33,7 +33,7 @@ const OWN: [Spec; 10] = [
         "uri",
         Text,
         Some("/redfish/v1"),
-        "Where the BMC's Redfish resources begin",
+        "Base URI of the BMC's Redfish service",
     )
     .formerly("redfish-uri"),
     spec(
@@ -43,10 +43,10 @@ const OWN: [Spec; 10] = [
         "uri",
         Text,
         None,
-        "URI of the system, such as /redfish/v1/Systems/1. By default the BMC is asked for it",
+        "URI of the system, such as /redfish/v1/Systems/1. By default it is queried from the BMC",
     )
     .formerly("systems-uri"),
-    spec("ssl", Some('z'), "ssl", "", Switch, Some("1"), "Use HTTPS; it is always used"),
+    spec("ssl", Some('z'), "ssl", "", Switch, Some("1"), "Use HTTPS (always enabled)"),
     spec(
         "ssl_secure",
         None,
@@ -72,7 +72,7 @@ const OWN: [Spec; 10] = [
         "seconds",
         Seconds,
         Some("10"),
-        "Time limit of a request; 0 for none",
+        "Request timeout; 0 disables it",
     ),
     spec(
         "gnutlscli_path",
@@ -111,24 +111,24 @@ impl Options {
         let ip = if has_address { text("plug") } else { text("ip") };
         let ip = ip.ok_or("the BMC's address is missing: set ip")?;
         let username =
-            text("username").ok_or("the name of the BMC's user is missing: set username")?;
+            text("username").ok_or("the BMC user name is missing: set username")?;
         if text("password").or(text("password_script")).is_none() {
             return Err("the password is missing: set password or password_script".to_owned());
         }
         let path = |name: &'static str| match text(name) {
             Some(path) if !path.starts_with('/') => {
-                Err(format!("{name}={path} is not a path: it begins with /redfish"))
+                Err(format!("{name}={path} is not a valid path: it must begin with /redfish"))
             }
             path => Ok(path.map(str::to_owned)),
         };
         let (ip, port) = match ip.rsplit_once(':') {
             // Without brackets, the end of an IPv6 address is not a port.
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-                (host, port.parse().map_err(|_| format!("ip={ip} does not end with a port"))?)
+                (host, port.parse().map_err(|_| format!("ip={ip} does not end with a valid port"))?)
             }
             _ => {
                 let port = text("ipport").unwrap_or_default();
-                (ip, port.parse().map_err(|_| format!("ipport={port} is not a port"))?)
+                (ip, port.parse().map_err(|_| format!("ipport={port} is not a valid port"))?)
             }
         };
         let plug = text("plug").filter(|_| !has_address);

@@ -41,11 +41,11 @@ struct Known<'a> {
 }
 
 const OPTIONS: [Known<'static>; 5] = [
-    Known { names: &["action", "option"], short: "-o", about: "What to do", is_required: false },
+    Known { names: &["action", "option"], short: "-o", about: "Fencing action", is_required: false },
     Known {
         names: &["devices", "sbd_device"],
         short: "--devices",
-        about: "The disks, separated by commas. By default those in SBD_DEVICE",
+        about: "Comma-separated list of disks. Defaults to SBD_DEVICE",
         is_required: false,
     },
     Known {
@@ -57,13 +57,13 @@ const OPTIONS: [Known<'static>; 5] = [
     Known {
         names: &["delay"],
         short: "--delay",
-        about: "How many seconds to wait before fencing",
+        about: "Delay before fencing, in seconds",
         is_required: false,
     },
     Known {
         names: &["crashdump"],
         short: "--crashdump",
-        about: "Whether the kernel of a node that is fenced writes a dump",
+        about: "Whether the fenced node writes a kernel crash dump",
         is_required: false,
     },
 ];
@@ -186,7 +186,7 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
             },
             None => {
                 let known = OPTIONS.iter().find(|o| o.short.len() == 2 && arg.starts_with(o.short));
-                let known = known.ok_or_else(|| format!("there is no option {arg}"))?;
+                let known = known.ok_or_else(|| format!("unknown option {arg}"))?;
                 let value = Some(arg[2..].to_owned()).filter(|value| !value.is_empty());
                 (known.names[0].to_owned(), value)
             }
@@ -202,7 +202,7 @@ fn options(name: &str, given: &[(String, String)]) -> Result<Options, String> {
         IDLE.contains(&option) || OPTIONS.iter().any(|known| known.names.contains(&option))
     };
     for (option, _) in given.iter().filter(|(option, _)| !is_known(option)) {
-        eprintln!("{name}: there is no option {option}: it has no effect");
+        eprintln!("{name}: ignoring unknown option {option}");
     }
     // The first name in the table takes precedence: `nodename` is always present, and `port` may have been
     // mapped.
@@ -224,7 +224,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         None => configured_disks().map_err(|error| error.to_string())?,
     };
     if disks.is_empty() {
-        return Err("no disk is given: set 'devices', or SBD_DEVICE in /etc/default/sbd".to_owned());
+        return Err("no disk is specified: set 'devices', or SBD_DEVICE in /etc/default/sbd".to_owned());
     }
     let dumps = options.get("crashdump").is_some_and(|value| is_true(value));
     let message = match action {
@@ -234,20 +234,20 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         "on" => Message::Clear,
         "validate-all" => return Ok(SUCCESS),
         "monitor" | "status" | "list" | "list-status" => return look(action, options, &disks),
-        _ => return Err(format!("there is no action '{action}'")),
+        _ => return Err(format!("unknown action '{action}'")),
     };
-    let node = options.get("plug").ok_or("no node is given: set 'plug'")?;
+    let node = options.get("plug").ok_or("no node is specified: set 'plug'")?;
     if let Some(delay) = options.get("delay") {
         let delay =
-            delay.parse().map_err(|_| format!("delay is '{delay}', which is not a number"))?;
+            delay.parse().map_err(|_| format!("delay '{delay}' is not a number"))?;
         sleep(Duration::from_secs(delay));
     }
     let host = nix::unistd::gethostname().unwrap_or_default();
     let delivery = send(&disks, node, message, &host.to_string_lossy());
     print(match delivery.map_err(|failure| failure.to_string())? {
-        Delivery::Written => "Success: the message is removed",
-        Delivery::Waited => "Success: the time in which the node has to end is over",
-        Delivery::Confirmed => "Success: the node has read the message and ended",
+        Delivery::Written => "Success: the message was cleared",
+        Delivery::Waited => "Success: the node's self-fencing timeout has expired",
+        Delivery::Confirmed => "Success: the node acknowledged the message and self-fenced",
     });
     Ok(SUCCESS)
 }
@@ -267,7 +267,7 @@ fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, Strin
         }
     }
     if !is_delivered(disks.len() - reasons.len(), disks.len()) {
-        return Err(format!("most disks cannot be read: {}", reasons.join("; ")));
+        return Err(format!("cannot read a majority of the disks: {}", reasons.join("; ")));
     }
     reasons.iter().for_each(|reason| eprintln!("{reason}"));
     // A message that is on only some disks also counts.
@@ -280,7 +280,7 @@ fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, Strin
             slots.iter().for_each(|(node, mail)| print(&format!("{node},,{}", state(mail))));
         }
         "status" => {
-            let node = options.get("plug").ok_or("no node is given: set 'plug'")?;
+            let node = options.get("plug").ok_or("no node is specified: set 'plug'")?;
             let own = slots.iter().find(|slot| same_node(&slot.0, node));
             let (_, mail) = own.ok_or_else(|| format!("node {node} has no slot on the disks"))?;
             print(&format!("Status: {}", state(mail).to_uppercase()));
@@ -312,7 +312,7 @@ fn metadata(name: &str) -> String {
     };
     let mut parameters: String = OPTIONS.iter().map(parameter).collect();
     // Otherwise a device that is configured for `fence_sbd` would be refused.
-    let old = [("sbd_device", "The older name of devices")];
+    let old = [("sbd_device", "Legacy alias for devices")];
     let idle = IDLE.map(|name| (name, "No effect; for compatibility with fence_sbd"));
     for (name, about) in old.into_iter().chain(idle) {
         let names = &[name];

@@ -28,22 +28,22 @@ pub enum Error {
     #[error("{0}")]
     Invalid(#[from] Invalid),
     /// The path is neither a block device nor a file.
-    #[error("it is not a block device")]
+    #[error("not a block device")]
     NotADisk,
     /// The node has no slot.
-    #[error("node {0} has no slot: it has never watched this disk")]
+    #[error("node {0} has no slot: it has never monitored this disk")]
     NoSlot(String),
     /// All slots are taken.
-    #[error("it has no free slot: initialize it again while no node uses it")]
+    #[error("no free slot: reinitialize the disk while no node is using it")]
     Full,
     /// The data read back differs from the data written.
-    #[error("what was written could not be read back")]
+    #[error("read-back verification of a write failed")]
     NotWritten,
     /// The disk was reinitialized.
-    #[error("its header or the slot of this node has changed: restart all nodes that watch it")]
+    #[error("the disk header or this node's slot has changed: restart all nodes that monitor the disk")]
     Changed,
     /// The disks have different timeouts.
-    #[error("it is initialized with other timeouts than the first disk")]
+    #[error("the disk's timeouts differ from those of the first disk")]
     OtherTimeouts,
 }
 

@@ -59,7 +59,7 @@ pub fn on_enough<T: Send + 'static>(
     drop(done);
     let until = Instant::now() + WORK_MAX;
     let mut found: Vec<Result<T, String>> =
-        disks.iter().map(|_| Err("it does not answer".to_owned())).collect();
+        disks.iter().map(|_| Err("the disk is not responding".to_owned())).collect();
     while found.iter().filter(|result| result.is_ok()).count() < enough
         && let Ok((at, result)) =
             results.recv_timeout(until.saturating_duration_since(Instant::now()))

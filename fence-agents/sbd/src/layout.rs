@@ -70,13 +70,13 @@ pub struct Header {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// Wrong magic number.
-    #[error("it is not initialized for SBD: run 'systole sbd -d DISK create'")]
+    #[error("the disk is not initialized for SBD: run 'systole sbd -d DISK create'")]
     Magic,
     /// Unsupported layout version.
-    #[error("its layout has version {0}, and only version 2 is known")]
+    #[error("unsupported disk layout version {0}; only version 2 is supported")]
     Version(u8),
     /// Invalid sector size.
-    #[error("its header says that a sector has {0} bytes")]
+    #[error("invalid sector size in the disk header: {0} bytes")]
     SectorSize(u32),
 }
 

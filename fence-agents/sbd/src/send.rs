@@ -32,7 +32,7 @@ pub enum Delivery {
 
 /// Why a message was not delivered.
 #[derive(Debug, thiserror::Error)]
-#[error("the message is on {written} of {disks} disks, which is not a majority: {}", .reasons.join("; "))]
+#[error("the message was written to {written} of {disks} disks, which is not a majority: {}", .reasons.join("; "))]
 pub struct Failure {
     /// Number of disks that have the message.
     pub written: usize,
@@ -196,7 +196,7 @@ fn wait(
                     let written = written.len();
                     let silent = disks.saturating_sub(written + reasons.len());
                     if silent > 0 {
-                        reasons.push(format!("{silent} did not answer in time"));
+                        reasons.push(format!("{silent} did not respond in time"));
                     }
                     return Err(Failure { written, disks, reasons });
                 }

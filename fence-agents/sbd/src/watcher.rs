@@ -47,9 +47,8 @@ impl Settings {
         let leeway = timeouts.leeway();
         if leeway < LEEWAY_MIN {
             return Err(format!(
-                "the disks are initialized with a msgwait timeout of {msgwait_s} s, in which a \
-                 watchdog timeout of {watchdog_s} s leaves no time to notice that they are lost: \
-                 initialize them with -4 {}",
+                "the disks' msgwait timeout of {msgwait_s} s is too short to detect their loss with a \
+                 watchdog timeout of {watchdog_s} s: initialize them with -4 {}",
                 2 * u64::from(watchdog_s)
             ));
         }
@@ -194,8 +193,8 @@ impl Watcher {
         if mail.message.is_fatal() && !self.settings.starts_after_fence {
             let name = &self.settings.disks[disk];
             self.effects.push_back(Effect::Refuse(format!(
-                "this node was fenced: {name} has the message '{}' from {}. Find out why, then run \
-                 'systole sbd -d {name} message LOCAL clear'",
+                "this node was fenced: {name} contains the message '{}' from {}. Investigate the cause, \
+                 then run 'systole sbd -d {name} message LOCAL clear'",
                 mail.message, mail.from
             )));
             return;
@@ -212,8 +211,8 @@ impl Watcher {
             Some((known, since)) if known == mail => *since,
             _ => {
                 let text = format!(
-                    "{} can be read and has the message '{}' from {}: it counts unless the other \
-                     disks do not have it",
+                    "{} is readable and contains the message '{}' from {}: the message takes effect unless \
+                     it is absent from the other disks",
                     self.settings.disks[disk], mail.message, mail.from
                 );
                 self.effects.push_back(Effect::Log(Level::Warning, text));
@@ -234,7 +233,7 @@ impl Watcher {
     }
 
     fn remains(&mut self, disk: usize) {
-        let why = || "an old message there has not been removed yet".to_owned();
+        let why = || "a stale message on the disk has not been cleared yet".to_owned();
         self.disks[disk].error.get_or_insert_with(why);
     }
 
@@ -243,7 +242,7 @@ impl Watcher {
             return;
         }
         let name = &self.settings.disks[disk];
-        let text = format!("{name} has the message '{}' from {}", mail.message, mail.from);
+        let text = format!("{name} contains the message '{}' from {}", mail.message, mail.from);
         let fence = match mail.message {
             Message::Reset => Fence::Reset,
             Message::Off => Fence::Off,
@@ -257,13 +256,13 @@ impl Watcher {
                 return;
             }
             Message::Clear | Message::Unknown(_) => {
-                let text = format!("{text}: it is unknown, and is removed");
+                let text = format!("{text}: unknown message type, clearing it");
                 self.effects.extend([Effect::Log(Level::Error, text), Effect::Clear(disk, mail)]);
                 return;
             }
         };
         self.ends = true;
-        let text = format!("{text}: this host ends now");
+        let text = format!("{text}: self-fencing now");
         self.effects.extend([Effect::Log(Level::Error, text), Effect::End(fence, disk, mail)]);
     }
 
@@ -290,17 +289,17 @@ impl Watcher {
         let survives = self.settings.survives_on_cluster && is_vouched_for;
         if std::mem::replace(&mut self.is_cut_off, !finds_all) == finds_all {
             self.effects.push_back(match (finds_all, survives) {
-                (true, _) => Effect::Log(Level::Info, "messages by disk reach this node".into()),
+                (true, _) => Effect::Log(Level::Info, "this node can receive SBD messages".into()),
                 (false, true) => Effect::Log(
                     Level::Warning,
-                    "messages by disk do not reach this node: it goes on while it has quorum, and \
+                    "this node cannot receive SBD messages: it keeps running while it has quorum, and \
                      cannot be fenced by disk"
                         .into(),
                 ),
                 (false, false) => Effect::Log(
                     Level::Error,
-                    "messages by disk do not reach this node, and the cluster does not vouch for \
-                     it: its watchdog is no longer fed"
+                    "this node cannot receive SBD messages, and the cluster does not report it as healthy: \
+                     its watchdog is no longer fed"
                         .into(),
                 ),
             });
@@ -332,10 +331,10 @@ impl Watcher {
                 continue;
             }
             self.effects.push_back(if is_lost {
-                let why = disk.error.take().unwrap_or_else(|| "it does not answer in time".into());
+                let why = disk.error.take().unwrap_or_else(|| "I/O timed out".into());
                 Effect::Log(Level::Warning, format!("{name} cannot be read: {why}"))
             } else {
-                Effect::Log(Level::Info, format!("{name} can be read"))
+                Effect::Log(Level::Info, format!("{name} is readable"))
             });
         }
     }
@@ -350,7 +349,7 @@ impl Watcher {
     pub fn errors(&self, now: Duration) -> Vec<String> {
         let named = self.settings.disks.iter().zip(&self.disks);
         let lost = named.filter(|(_, disk)| !self.is_read(disk, now));
-        let why = |disk: &Disk| disk.error.clone().unwrap_or_else(|| "it does not answer".into());
+        let why = |disk: &Disk| disk.error.clone().unwrap_or_else(|| "the disk is not responding".into());
         lost.map(|(name, disk)| format!("{name}: {}", why(disk))).collect()
     }
 

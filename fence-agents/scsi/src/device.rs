@@ -26,7 +26,7 @@ const DEPTH_MAX: u32 = 4;
 pub(crate) fn paths(device: &Path) -> Result<Vec<PathBuf>, String> {
     let found = std::fs::metadata(device).map_err(|error| error.to_string())?;
     if !found.file_type().is_block_device() {
-        return Err("it is not a block device".to_owned());
+        return Err("not a block device".to_owned());
     }
     match known(&found).canonicalize() {
         Ok(known) if known.join("dm").exists() || known.join("partition").exists() => {
@@ -53,7 +53,7 @@ fn disks(known: &Path, depth: u32) -> Result<Vec<PathBuf>, String> {
     };
     // Anything else may be spread over several disks.
     if !mapped.starts_with("mpath-") && !mapped.contains("-mpath-") || depth == 0 {
-        return Err("it is neither a disk nor a multipath device: name the disks behind it".into());
+        return Err("not a disk or multipath device: specify the underlying disks".into());
     }
     let below = std::fs::read_dir(known.join("slaves")).map_err(|error| error.to_string())?;
     let mut all = Vec::new();
@@ -62,7 +62,7 @@ fn disks(known: &Path, depth: u32) -> Result<Vec<PathBuf>, String> {
         all.extend(disks(&below, depth - 1)?);
     }
     all.sort();
-    if all.is_empty() { Err("no path to it is left".to_owned()) } else { Ok(all) }
+    if all.is_empty() { Err("the device has no remaining paths".to_owned()) } else { Ok(all) }
 }
 
 /// An open path to a disk.
@@ -88,7 +88,7 @@ impl Opened {
         let (file, found) = open().map_err(|error: std::io::Error| error.to_string())?;
         // Commands to a blocked path ignore their timeout and wait until the transport fails.
         match std::fs::read_to_string(known(&found).join("device/state")) {
-            Ok(state) if !USABLE.contains(&state.trim()) => Err(format!("it is {}", state.trim())),
+            Ok(state) if !USABLE.contains(&state.trim()) => Err(format!("the device is {}", state.trim())),
             _ => Ok(Opened { namespace: kernel::namespace(&file), file, timeout }),
         }
     }
@@ -215,9 +215,9 @@ fn sg_io(
         let error = std::io::Error::last_os_error();
         return Err(match error.raw_os_error() {
             Some(libc::ENOTTY | libc::EINVAL) => {
-                "it takes neither SCSI nor NVMe commands".to_owned()
+                "the device accepts neither SCSI nor NVMe commands".to_owned()
             }
-            _ => format!("no command reaches it: {error}"),
+            _ => format!("cannot send commands to the device: {error}"),
         });
     }
     answered(header.host_status, header.driver_status)?;
@@ -232,9 +232,10 @@ fn sg_io(
 fn answered(host_status: u16, driver_status: u16) -> Result<(), String> {
     match (host_status, driver_status & !DRIVER_SENSE) {
         (0, 0) => Ok(()),
-        (HOST_TIMED_OUT, _) => Err("it has not answered in time (power_timeout)".to_owned()),
+        (HOST_TIMED_OUT, _) => Err("the command timed out (power_timeout)".to_owned()),
         _ => Err(format!(
-            "no command reaches it (host status {host_status:#x}, driver status {driver_status:#x})"
+            "cannot send commands to the device (host status {host_status:#x}, driver status \
+             {driver_status:#x})"
         )),
     }
 }

@@ -85,13 +85,13 @@ fn pass(disk: &File, namespace: u32, command: &mut Command, timeout: Duration) -
 
 /// The status of a command that reached the disk, without the retry bits.
 fn status(result: nix::Result<i32>) -> Result<u16, String> {
-    let unreached = |why: &str| format!("no command reaches it: {why}");
+    let unreached = |why: &str| format!("cannot send commands to the device: {why}");
     match result {
         Ok(status) => match (status & 0x7ff) as u16 {
             status @ 0x300..=0x3ff => Err(unreached(&format!("NVMe status {status:#x}"))),
             status => Ok(status),
         },
-        Err(Errno::EINTR) => Err(unreached("its controller was reset meanwhile")),
+        Err(Errno::EINTR) => Err(unreached("the controller was reset during the command")),
         Err(error) => Err(unreached(error.desc())),
     }
 }

@@ -73,7 +73,7 @@ pub(crate) fn reply(status: u16, report: &[u8], to: &Request) -> Reply {
         (CONFLICT, Request::Register { .. }) => Reply::OtherKey,
         (CONFLICT, _) => Reply::Conflict,
         (INVALID_FIELD, Request::Register { persistent: true, .. }) => Reply::Failed(
-            "perhaps it cannot keep registrations if it loses power: try without aptpl".to_owned(),
+            "the disk may not support persisting registrations across a power loss: try without aptpl".to_owned(),
         ),
         (INVALID_OPCODE | INVALID_FIELD, _) => Reply::Unsupported,
         _ => Reply::Failed(format!("NVMe status {status:#x}")),

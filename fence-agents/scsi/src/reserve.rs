@@ -27,26 +27,26 @@ pub enum Error {
     #[error("{0}")]
     Path(String),
     /// The disk does not support persistent reservations.
-    #[error("it does not support persistent reservations")]
+    #[error("the disk does not support persistent reservations")]
     Unsupported,
     /// The disk has refused a command.
-    #[error("it has refused a command: {0}")]
+    #[error("the disk rejected a command: {0}")]
     Refused(String),
     /// The response is malformed.
-    #[error("its response is damaged or too long")]
+    #[error("the disk's response is malformed or too long")]
     Damaged,
     /// This node is not registered, so it cannot remove others.
     #[error(
-        "this node's key {0} is not registered with it: the node was fenced itself, or has not been \
+        "this node's key {0} is not registered with the disk: this node was fenced, or has not been \
          unfenced yet"
     )]
     NotRegistered(Key),
     /// An NVMe disk confuses this host with another, which could write after being fenced if this host
     /// replaced its key.
     #[error(
-        "an NVMe disk knows this host by another key. If another node has the same /etc/nvme/hostid, give \
-         this one its own; if not, it is an old key of this host: remove it with 'nvme resv-register \
-         --rrega=1 --iekey'. Then restart this host"
+        "this host is registered with an NVMe disk under a different key. If another node has the same \
+         /etc/nvme/hostid, give this host a unique one; otherwise the key is stale: remove it with 'nvme \
+         resv-register --rrega=1 --iekey'. Then restart this host"
     )]
     OtherKey,
     /// The key was removed right after it was registered.
@@ -54,20 +54,21 @@ pub enum Error {
     Removed(Key),
     /// The disk accepted the command to remove the key but kept the key.
     #[error(
-        "it accepts the command to remove the key {0}, and keeps the key: nobody can be fenced there"
+        "the disk accepted the command to remove the key {0}, but the key is still registered: fencing \
+         does not work on this disk"
     )]
     NotRemoved(Key),
     /// A node that removes its own key could not remove any other afterwards.
-    #[error("{0} is this node's own key: a node cannot fence itself this way")]
+    #[error("{0} is this node's own key: a node cannot fence itself with this agent")]
     Itself(Key),
     /// An existing reservation excludes the cluster's nodes.
     #[error(
-        "{0:#x} has reserved it ({1}), which does not fit: if nothing else uses the disk, clear that \
-         with 'sg_persist --out --clear', or 'nvme resv-release --rrela=1'"
+        "key {0:#x} holds an incompatible reservation ({1}): if nothing else uses the disk, clear the \
+         reservation with 'sg_persist --out --clear' or 'nvme resv-release --rrela=1'"
     )]
     Foreign(u64, Kind),
     /// The disk's state keeps changing.
-    #[error("it is busy, or others change its reservation all the time")]
+    #[error("the disk is busy, or other hosts keep changing its reservation")]
     Restless,
 }
 

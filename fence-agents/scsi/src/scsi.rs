@@ -73,7 +73,7 @@ impl Response {
                 // The disk is becoming ready, or the port is changing its ALUA state.
                 (NOT_READY, 4, 0x01 | 0x0a) => Reply::Busy,
                 (NOT_READY, code, qualifier) => Reply::Unavailable(format!(
-                    "it is not ready (additional sense {code:#04x}/{qualifier:#04x})"
+                    "the disk is not ready (additional sense {code:#04x}/{qualifier:#04x})"
                 )),
                 (ILLEGAL_REQUEST, ..) => Reply::Unsupported,
                 (key, code, qualifier) => Reply::Failed(format!(

@@ -69,7 +69,7 @@ pub fn first(bytes: &[u8], limit: usize) -> Result<Option<First<'_>>, usize> {
 /// Serializes `value` into a control frame.
 pub fn words<T: Serialize>(value: &T) -> Vec<u8> {
     let bytes = postcard::to_extend(value, vec![0; HEAD]);
-    let mut bytes = bytes.expect("nothing in it cannot be encoded");
+    let mut bytes = bytes.expect("serialization cannot fail");
     let length = bytes.len() - HEAD;
     bytes[..HEAD].copy_from_slice(&head(Kind::Words, length));
     bytes.resize(HEAD + padded(length), 0);

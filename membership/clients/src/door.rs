@@ -118,8 +118,8 @@ fn look_up(
             continue;
         }
         info!(
-            "user {} may not use Corosync's libraries: only root, {USER}, members of the group {GROUP} \
-             and those in the section uidgid of corosync.conf may",
+            "user {} may not use Corosync's libraries: access is limited to root, {USER}, members of the \
+             group {GROUP}, and users listed in the uidgid section of corosync.conf",
             peer.uid
         );
         refuse(&stream, CS::Access);
@@ -132,7 +132,7 @@ fn in_folder(folder: &Path) -> Vec<Listed> {
     let read = |path: PathBuf| match text_files::read(path) {
         Ok(text) => listed_in(&text),
         Err(error) => {
-            warn!("{error}; the users that it lists may not connect");
+            warn!("{error}; the users listed in this file cannot connect");
             Vec::new()
         }
     };

@@ -424,7 +424,7 @@ impl Server {
                     let sent = self.groups.send(id, client.input.peek(count));
                     client.input.skip(count);
                     if sent.is_err() {
-                        return self.give_up(id, "it sends messages, but is in no group");
+                        return self.give_up(id, "the client sent a message without joining a group");
                     }
                 }
                 Next::Words(whole, length) => {
@@ -432,11 +432,11 @@ impl Server {
                     client.input.skip(whole);
                     match request {
                         Some(request) => self.request(id, request),
-                        None => return self.give_up(id, "it asks for something unknown"),
+                        None => return self.give_up(id, "the client sent an unknown request"),
                     }
                 }
                 Next::Nonsense => {
-                    return self.give_up(id, "it sent data that is not part of the protocol");
+                    return self.give_up(id, "the client violated the protocol");
                 }
             }
         }
@@ -482,13 +482,13 @@ impl Server {
                 }
                 Incoming::Gap => {
                     error!(
-                        "the thread that serves process groups got no CPU time, and messages were lost: \
+                        "the process group thread was starved of CPU time, and messages were lost: \
                          disconnecting all group members on this node"
                     );
                     let mut all: Vec<ClientId> = self.clients.keys().copied().collect();
                     all.retain(|id| self.groups.is_joined(*id));
                     for id in all {
-                        self.give_up(id, "messages for it were lost");
+                        self.give_up(id, "messages for the client were lost");
                     }
                 }
                 Incoming::Room => self.send_rest(),
@@ -528,8 +528,8 @@ impl Server {
         }
         if self.device.handle_timeout(now) {
             warn!(
-                "the program that is the quorum device has been silent for too long, so this node does \
-                 not have its votes: check corosync-qdevice and its connection to the witness"
+                "the external quorum device timed out, so this node does not have its votes: check \
+                 corosync-qdevice and its connection to the witness"
             );
         }
         for client in self.clients.values_mut() {
@@ -569,10 +569,10 @@ impl Server {
                 }
                 Effect::ToleratePauses(tolerates) => self.ring.wait().tolerate_pauses(tolerates),
                 Effect::TooSlow(id) => {
-                    self.give_up(id, "it has read nothing for 5 s and is holding up all senders");
+                    self.give_up(id, "the client has not read for 5 s and is blocking all senders");
                 }
                 Effect::End { by, reason } => {
-                    let reason = format!("a program on node {by} has ended this daemon: {reason}");
+                    let reason = format!("a program on node {by} terminated this daemon: {reason}");
                     (self.orders)(Order::End(reason));
                 }
             }
@@ -631,7 +631,7 @@ impl Server {
             }
         }
         closed.into_iter().for_each(|id| self.part(id));
-        full.into_iter().for_each(|id| self.give_up(id, "it does not read its messages"));
+        full.into_iter().for_each(|id| self.give_up(id, "the client is not reading its messages"));
         self.carry_out();
     }
 }

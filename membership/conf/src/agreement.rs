@@ -34,7 +34,7 @@ pub type Identity = [u8; 8];
 
 /// Identifies the configuration with these shared settings.
 pub fn identity(settings: &Settings) -> Identity {
-    let bytes = postcard::to_stdvec(settings).expect("texts can always be encoded");
+    let bytes = postcard::to_stdvec(settings).expect("strings are always serializable");
     let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
     *digest.as_ref().first_chunk().expect("a digest has 32 bytes")
 }
@@ -315,7 +315,8 @@ impl Agreement {
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.poll_timeout().is_some_and(|at| at <= now) {
             let seconds = CHECK_MAX.as_secs();
-            let text = format!("it could not read its files within {seconds} s; check its disk");
+            let text = format!("reading the configuration files timed out after {seconds} s; check the \
+                node's disk");
             self.checked(self.number, Some(text));
         }
     }

@@ -48,10 +48,10 @@ pub struct Fixed {
 /// Settings that cannot change at run time, with the reason.
 const FIXED: [(&str, &str); 5] = [
     ("totem.cluster_name", "it identifies the cluster's messages"),
-    ("totem.transport", "the daemon selects it when it starts"),
-    ("totem.ip_version", "the daemon selects the addresses when it starts"),
-    ("totem.netmtu", "the daemon sizes its messages when it starts"),
-    ("quorum.provider", "it decides how the whole cluster counts votes"),
+    ("totem.transport", "the daemon selects the transport at startup"),
+    ("totem.ip_version", "the daemon selects the addresses at startup"),
+    ("totem.netmtu", "the daemon sets its message size at startup"),
+    ("quorum.provider", "it determines how the whole cluster counts votes"),
 ];
 
 /// Node-local settings within the shared sections.
@@ -104,7 +104,7 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
         refuse(format!("nodeid {me} of the local node"), why);
     }
     if new.totem.encrypted != running.totem.encrypted {
-        refuse("encryption".into(), "nodes with and without it cannot understand each other");
+        refuse("encryption".into(), "encrypted and unencrypted nodes cannot communicate");
     }
     let mut found = Vec::new();
     for node in &running.nodes {
@@ -112,7 +112,7 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
         if new.node(node.id).is_none() {
             found.push(Change::Removed { node: node.id, name: before });
         } else if before != after {
-            let why = "the cluster knows the node by it; remove the node and add it again";
+            let why = "the name identifies the node in the cluster; remove the node and add it again";
             refuse(format!("the name of node {before}"), why);
         }
     }

@@ -188,7 +188,7 @@ pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
     let mut found = Findings::new(file);
     let root = tree::read(text, &mut found);
     for entry in &root.entries {
-        found.warn(entry.line, &entry.key, "is outside of all sections and is ignored");
+        found.warn(entry.line, &entry.key, "is outside any section and is ignored");
     }
     for section in &root.sections {
         check_section(section, &section.name, &mut found);
@@ -239,7 +239,7 @@ fn check_section(section: &Section, path: &str, found: &mut Findings<'_>) {
                 entry.line,
                 &name,
                 format!("\"{}\" is not {expected}", entry.value),
-                format!("write for example `{}: {example}`", entry.key),
+                format!("use, for example, `{}: {example}`", entry.key),
             ),
             Ok(_) => {
                 if let Some(why) = key.warning(&entry.value) {
@@ -267,7 +267,7 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
         found.error(
             v.line("key"),
             "totem.key",
-            "the key must not be in a file that everybody may read",
+            "the key must not be stored in a world-readable file",
             "move it to a file of mode 0400 (`systole keygen` creates one) named in `keyfile`",
         );
     }
@@ -305,8 +305,8 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
 fn read_link_mode(v: &Values<'_>, nodes: &[Node], found: &mut Findings<'_>) -> String {
     let old = v.text("rrp_mode");
     if old.as_deref() == Some("none") && nodes.iter().any(|n| n.addresses.len() > 1) {
-        let text = "all links in the node list are used; remove the addresses of the others to use \
-                    one only";
+        let text = "all links in the node list are used; to use only one, remove the addresses of the \
+            others";
         found.warn(v.line("rrp_mode"), "totem.rrp_mode", text);
     }
     let mode = v.text("link_mode").or(old.filter(|mode| mode != "none"));
@@ -328,7 +328,7 @@ fn read_nice(v: &Values<'_>, sched_rr: bool, found: &mut Findings<'_>) -> Option
     };
     if nice.is_none() {
         let problem = format!("\"{text}\" is not `max`, `min` or a number from -20 to 19");
-        found.error(v.line("priority"), "system.priority", problem, "write `priority: max`");
+        found.error(v.line("priority"), "system.priority", problem, "use `priority: max`");
     }
     nice
 }
@@ -370,11 +370,11 @@ fn check_times(totem: &TotemConfig, v: &Values<'_>, found: &mut Findings<'_>) {
             (v.line("heartbeat_interval"), "totem.heartbeat_interval")
         };
         let problem = format!(
-            "a node would be suspected after {} ms although its heartbeats come every {} ms",
+            "a node would be suspected after {} ms, but heartbeats are sent only every {} ms",
             suspect.as_millis(),
             interval.as_millis()
         );
-        let remedy = "make heartbeat_suspect at least twice heartbeat_interval, better five times";
+        let remedy = "set heartbeat_suspect to at least twice heartbeat_interval, preferably five times";
         found.error(line, name, problem, remedy);
     }
     if totem.consensus.is_some_and(|c| c < totem.token) {
@@ -396,7 +396,7 @@ fn read_quorum(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Quor
     let allow_downscale = downscale && expected < votes && !device;
     if downscale && !allow_downscale {
         let text = "has no effect: the expected votes never fall below `expected_votes`, which is the sum \
-                    of all votes unless set to less, and with a quorum device always";
+            of all votes unless it is set lower and no quorum device is configured";
         found.warn(v.line("allow_downscale"), "quorum.allow_downscale", text);
     }
     let shrinks = last_man_standing || allow_downscale;
@@ -424,18 +424,18 @@ fn read_quorum(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Quor
         ("last_man_standing", last_man_standing),
     ] {
         if device && on {
-            let problem = "cannot be combined with a quorum device, which decides in its place";
+            let problem = "cannot be combined with a quorum device, which supersedes it";
             let remedy = format!("remove `{name}`, or the section `device`");
             found.error(v.line(name), &format!("quorum.{name}"), problem, remedy);
         }
     }
     if shrinks && !quorum.wait_for_all {
         let text = "with `last_man_standing` or `allow_downscale`, two partitions can be quorate unless \
-                    this is on";
+            this option is enabled";
         found.warn(v.line("wait_for_all"), "quorum.wait_for_all", text);
     }
     if two_node && breaker {
-        let problem = "cannot be combined with `two_node`, which lets both halves continue";
+        let problem = "cannot be combined with `two_node`, which keeps both partitions quorate";
         let remedy = "remove one of them";
         found.error(v.line("auto_tie_breaker"), "quorum.auto_tie_breaker", problem, remedy);
     }
@@ -452,7 +452,7 @@ fn check_votes_only(root: &Section, nodes: &[Node], found: &mut Findings<'_>) {
     let Some(first) = nodes.iter().find(|n| n.votes_only) else { return };
     let name = "nodelist.node.votes_only";
     if nodes.iter().all(|n| n.votes_only) {
-        let remedy = "remove `votes_only` from those that are to run resources";
+        let remedy = "remove `votes_only` from the nodes that should run resources";
         found.error(first.line, name, "no node would run resources", remedy);
     }
     let v = Values::of(root, "quorum");
@@ -483,8 +483,8 @@ fn read_tie_breaker(v: &Values<'_>, nodes: &[Node], found: &mut Findings<'_>) ->
     match ids {
         Some(ids) if ids.iter().all(|id| nodes.iter().any(|n| n.id == *id)) => {
             if ids.len() > 1 {
-                let text = "only the first node has an effect: one that seems to be down may be in \
-                            the other half, and then both halves would have quorum";
+                let text = "only the first node is used: a node that appears to be down may be in the \
+                    other partition, and then both partitions would have quorum";
                 found.warn(v.line("auto_tie_breaker_node"), "quorum.auto_tie_breaker_node", text);
             }
             TieBreaker::List(ids)
@@ -494,7 +494,7 @@ fn read_tie_breaker(v: &Values<'_>, nodes: &[Node], found: &mut Findings<'_>) ->
                 v.line("auto_tie_breaker_node"),
                 "quorum.auto_tie_breaker_node",
                 format!("\"{text}\" is not `lowest`, `highest` or a list of configured node ids"),
-                "write for example `auto_tie_breaker_node: lowest`",
+                "use, for example, `auto_tie_breaker_node: lowest`",
             );
             TieBreaker::Lowest
         }

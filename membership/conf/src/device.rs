@@ -81,21 +81,21 @@ pub(crate) fn read(
     let net = Values::children(section, "net", "quorum.device.net");
     let errors = found.errors.len();
     if section.get("model").is_none() {
-        let remedy = "write `model: net`, the only one there is";
+        let remedy = "use `model: net`, the only supported model";
         found.error(section.line, "quorum.device.model", "is missing", remedy);
     }
     if net.line_of("host").is_none() {
-        let remedy = "name the witness, such as `host: witness.example.org`";
+        let remedy = "specify the witness, such as `host: witness.example.org`";
         found.error(section.line, "quorum.device.net.host", "is missing", remedy);
     }
     if cluster.is_empty() {
-        let remedy = "give the cluster a name, by which the witness knows it";
+        let remedy = "set a cluster name, which identifies the cluster to the witness";
         found.error(section.line, "totem.cluster_name", "is missing", remedy);
     }
     if v.flag("master_wins") == Some(true) {
-        let problem = "is not supported: members of one partition would disagree on whether it has \
-                       quorum, as it counts only for those in contact with the witness";
-        let remedy = "remove it; the part that the witness decides for has enough votes anyway";
+        let problem = "is not supported: members of one partition would disagree on quorum, because the \
+            option applies only to nodes connected to the witness";
+        let remedy = "remove it; the partition that the witness selects has enough votes without it";
         found.error(v.line("master_wins"), "quorum.device.master_wins", problem, remedy);
     }
     let algorithm = match net.text("algorithm").as_deref() {
@@ -149,14 +149,14 @@ fn read_votes(
     };
     if let Some(votes) = v.number("votes").filter(|votes| *votes != needed) {
         let problem = format!("{votes} votes, but `algorithm: {name}` needs {needed}");
-        let remedy = format!("write `votes: {needed}`, or remove the line");
+        let remedy = format!("set `votes: {needed}`, or remove the line");
         found.error(v.line("votes"), "quorum.device.votes", problem, remedy);
     }
     if algorithm == Algorithm::FfSplit
         && let Some(node) = nodes.iter().find(|n| n.votes != 1)
     {
         let problem = format!("{} votes, but `algorithm: ffsplit` needs one per node", node.votes);
-        let remedy = "remove `quorum_votes`, or write `algorithm: lms`";
+        let remedy = "remove `quorum_votes`, or set `algorithm: lms`";
         found.error(node.line, "nodelist.node.quorum_votes", problem, remedy);
     }
     needed
@@ -173,7 +173,7 @@ fn read_tie_breaker(net: &Values<'_>, nodes: &[Node], found: &mut Findings<'_>) 
                 net.line("tie_breaker"),
                 "quorum.device.net.tie_breaker",
                 format!("\"{text}\" is not `lowest`, `highest` or the id of a configured node"),
-                "write for example `tie_breaker: lowest`",
+                "use, for example, `tie_breaker: lowest`",
             );
             TieBreaker::Lowest
         }
@@ -199,23 +199,23 @@ fn read_heuristics(
                 commands.push(words);
             }
             Some(_) => {
-                let problem = "the program is not given by its full path";
-                found.error(entry.line, &name, problem, "write for example `/bin/true`");
+                let problem = "the program path is not absolute";
+                found.error(entry.line, &name, problem, "use, for example, `/bin/true`");
             }
             None => {
-                let problem = "a quotation mark or backslash has no counterpart";
+                let problem = "unmatched quotation mark or trailing backslash";
                 found.error(entry.line, &name, problem, "add or remove one");
             }
         }
     }
     if commands.is_empty() || commands.len() > COMMANDS_MAX {
         let problem = format!("{} commands", commands.len());
-        let remedy = format!("write 1 to {COMMANDS_MAX} lines `exec_NAME: COMMAND`");
+        let remedy = format!("add 1 to {COMMANDS_MAX} lines of the form `exec_NAME: COMMAND`");
         found.error(v.line("mode"), path, problem, remedy);
     }
     let regular = mode == "on";
     if regular && device.algorithm == Algorithm::Lms {
-        let text = "with `algorithm: lms` the results count at changes of the membership only";
+        let text = "with `algorithm: lms`, the results are used only when the membership changes";
         found.warn(v.line("mode"), "quorum.device.heuristics.mode", text);
     }
     let interval = v.millis("interval").unwrap_or(device.timeout * 3);

@@ -135,10 +135,10 @@ pub(crate) const OPAQUE: &[&str] = &["resources.system", "nozzle", "service", "a
 
 /// Ignored sections, with the consequence.
 pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
-    ("resources.system", "not supported: the host's load and memory are not watched"),
+    ("resources.system", "not supported: host load and memory are not monitored"),
     ("nozzle", "not supported: no such network interface is created"),
-    ("service", "belongs to older versions and has no effect"),
-    ("aisexec", "belongs to older versions and has no effect"),
+    ("service", "is obsolete and has no effect"),
+    ("aisexec", "is obsolete and has no effect"),
 ];
 
 pub(crate) fn find(section: &str, name: &str) -> Option<&'static Key> {
@@ -164,7 +164,7 @@ impl Kind {
                 .map(CmapValue::U16)
                 .ok_or_else(|| wrong("a port number from 1 to 65535", "5405")),
             Kind::Long => {
-                value.parse().map(CmapValue::U64).map_err(|_| wrong("a number from 0", "1"))
+                value.parse().map(CmapValue::U64).map_err(|_| wrong("a non-negative number", "1"))
             }
             Kind::Flag => switch(value)
                 .map(|on| CmapValue::U8(u8::from(on)))

@@ -109,7 +109,7 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Logging {
         let name = of_one.text("subsys")?;
         let subsystem = Subsystem::named(&name);
         if subsystem.is_none() {
-            let text = format!("has no effect: nothing is logged under the name {name}");
+            let text = format!("has no effect: no subsystem logs under the name {name}");
             found.warn(section.line, "logging.logger_subsys", text);
         }
         Some((subsystem?, read_levels(&of_one, Some(&v))))

@@ -49,8 +49,8 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
                     section.line,
                     "nodelist.node.nodeid",
                     "is missing",
-                    "give every node its own number, such as `nodeid: 1`; if there is a CIB, the \
-                     one that it has as the id of this node",
+                    "give every node a unique id, such as `nodeid: 1`; if a CIB exists, use the node's id \
+                     from the CIB",
                 );
             }
             continue;
@@ -60,7 +60,7 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
                 section.line,
                 "nodelist.node.ring0_addr",
                 format!("node {id} has no address"),
-                "write its address or name, such as `ring0_addr: 192.0.2.1`",
+                "set its address or host name, such as `ring0_addr: 192.0.2.1`",
             );
         }
         let node = Node {
@@ -75,7 +75,7 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
         nodes.push(node);
         if nodes.len() > NODES_MAX {
             let problem = format!("more than {NODES_MAX} nodes");
-            found.error(section.line, "nodelist", problem, "remove some");
+            found.error(section.line, "nodelist", problem, "remove some nodes");
             break;
         }
     }
@@ -84,7 +84,7 @@ pub(crate) fn read(root: &Section, found: &mut Findings<'_>) -> Vec<Node> {
             1,
             "nodelist",
             "no node is configured",
-            "write a `nodelist { node { ring0_addr: ... nodeid: ... } }`",
+            "add a `nodelist { node { ring0_addr: ... nodeid: ... } }`",
         );
     }
     nodes
@@ -99,20 +99,20 @@ fn check_unique(node: &Node, before: &[Node], found: &mut Findings<'_>) {
     for other in before {
         if other.id == node.id {
             let problem = format!("{} is already used by the node in line {}", node.id, other.line);
-            let remedy = "give every node its own number";
+            let remedy = "give every node a unique id";
             found.error(node.line, "nodelist.node.nodeid", problem, remedy);
         }
         if node.name.is_some() && other.name == node.name {
             let name = node.name.as_deref().unwrap_or("");
             let problem = format!("\"{name}\" is already used by the node in line {}", other.line);
-            found.error(node.line, "nodelist.node.name", problem, "give every node its own name");
+            found.error(node.line, "nodelist.node.name", problem, "give every node a unique name");
         }
         for (link, address) in &node.addresses {
             if other.addresses.get(link) == Some(address) {
                 let key = format!("nodelist.node.ring{link}_addr");
                 let problem =
                     format!("{address} is already used by the node in line {}", other.line);
-                found.error(node.line, &key, problem, "give every node its own address");
+                found.error(node.line, &key, problem, "give every node a unique address");
             }
         }
     }

@@ -114,7 +114,7 @@ impl<'a> Findings<'a> {
         let (problem, remedy) = match self.errors.len() {
             ..FINDINGS_MAX => (shown(&problem.into()), remedy.into()),
             FINDINGS_MAX => {
-                ("further errors are not listed".into(), "correct the others first".into())
+                ("further errors are not listed".into(), "fix the listed errors first".into())
             }
             _ => return,
         };
@@ -151,7 +151,8 @@ pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
             let key = key.trim().to_owned();
             check_name(&key, line, found);
             if let Some(odd) = Lookalike::in_value(value.trim()) {
-                found.warn(line, &key, format!("the value contains {odd}, which is part of it"));
+                found.warn(line, &key, format!("the value contains {odd}, which is treated as part of the \
+                    value"));
             }
             let entry = Entry { key, value: value.trim().to_owned(), line };
             if let Some(top) = stack.last_mut() {
@@ -168,7 +169,7 @@ pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
     }
     while stack.len() > 1 {
         let (line, name) = stack.last().map_or((0, String::new()), |s| (s.line, s.name.clone()));
-        found.error(line, &name, "the section has no end", "close it with `}`");
+        found.error(line, &name, "the section is not closed", "close it with `}`");
         fold(&mut stack);
     }
     stack.pop().unwrap_or_default()
@@ -176,11 +177,11 @@ pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
 
 fn open(stack: &mut Vec<Section>, name: &str, line: usize, found: &mut Findings<'_>) {
     if name.is_empty() {
-        found.error(line, "{", "a section without a name", "write `name {`");
+        found.error(line, "{", "a section without a name", "use `name {`");
     }
     check_name(name, line, found);
     if stack.len() == DEPTH_MAX + 1 {
-        found.error(line, name, "sections are nested too deeply", "remove the inner ones");
+        found.error(line, name, "sections are nested too deeply", "remove the inner sections");
     }
     stack.push(Section { name: name.to_owned(), line, ..Section::default() });
 }

@@ -125,7 +125,7 @@ impl Corosync {
         };
         let thread = thread::Builder::new().name("corosync".to_owned()).spawn(run);
         let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
-        started.recv().unwrap_or_else(|_| Err("the thread for Corosync has ended".to_owned()))?;
+        started.recv().unwrap_or_else(|_| Err("the Corosync connection thread has exited".to_owned()))?;
         Ok(Corosync { mail, shared, thread: Mutex::new(Some(thread)) })
     }
 
@@ -170,7 +170,7 @@ impl Membership for Corosync {
     }
 
     fn set_expected_votes(&self, _: u32) -> Result<(), SubmitError> {
-        Err(SubmitError::Elsewhere("Corosync counts the votes: use its corosync-quorumtool"))
+        Err(SubmitError::Elsewhere("quorum is managed by Corosync: use its corosync-quorumtool"))
     }
 
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
@@ -183,7 +183,7 @@ impl Membership for Corosync {
         _: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
     ) -> Result<(), SubmitError> {
         Err(SubmitError::Elsewhere(
-            "Corosync applies its configuration: change the file on all nodes and run \
+            "the configuration is managed by Corosync: change the file on all nodes and run \
              'corosync-cfgtool -R'",
         ))
     }
@@ -250,8 +250,8 @@ impl Driver {
         while !connection.join()? {
             tries += 1;
             if tries == JOIN_TRIES {
-                return Err("Corosync accepts no members: see why it forms no ring, with \
-                            'corosync-cfgtool -s' and its log"
+                return Err("Corosync is not accepting members: check 'corosync-cfgtool -s' and its log to \
+                    see why it cannot form a ring"
                     .to_owned());
             }
             thread::sleep(JOIN_PAUSE);
@@ -407,8 +407,8 @@ impl Driver {
                 (self.sink)(Event::Configured(Box::new(config)));
             }
             Err(error) => tracing::error!(
-                "Corosync uses a new configuration, and {path} cannot be read: {error}; the former one \
-                 stays in force here"
+                "Corosync loaded a new configuration, but {path} cannot be read: {error}; this daemon \
+                 keeps the previous configuration"
             ),
         }
     }

@@ -127,7 +127,7 @@ macro_rules! functions {
                     // SAFETY: the library is open, and the name ends with a NUL.
                     let $name = unsafe { libc::dlsym(library, name.as_ptr().cast()) };
                     if $name.is_null() {
-                        return Err(format!("{} has no {name}", file.to_string_lossy()));
+                        return Err(format!("{} has no symbol {name}", file.to_string_lossy()));
                     }
                 )*
                 // SAFETY: these are the functions with those names in Corosync's headers, whose types they
@@ -300,7 +300,7 @@ fn check(what: &str, code: c_int) -> Result<(), String> {
     if code == OK {
         return Ok(());
     }
-    Err(format!("Corosync refuses {what} (error {code}); check that it runs on this host"))
+    Err(format!("Corosync refused {what} (error {code}); check that it is running on this host"))
 }
 
 impl Connection {
@@ -321,7 +321,7 @@ impl Connection {
         unsafe {
             let code =
                 (cpg.cpg_model_initialize)(&raw mut handles[0], MODEL_V1, &raw const model, none);
-            check("a connection to its process groups", code)?;
+            check("a connection to its process group service", code)?;
             check("a descriptor", (cpg.cpg_fd_get)(handles[0], &raw mut fds[0]))?;
             let model =
                 QuorumModel { model: MODEL_V1, quorate: quorum_changed, nodes: nodes_changed };
@@ -333,16 +333,16 @@ impl Connection {
                 &raw mut kind,
                 none,
             );
-            check("a connection to its quorum", code)?;
+            check("a connection to its quorum service", code)?;
             if kind == 0 {
                 return Err(
-                    "Corosync does not count votes: add 'provider: corosync_votequorum' to the \
-                            section quorum of corosync.conf on all nodes, and restart Corosync"
+                    "Corosync has no quorum provider: add 'provider: corosync_votequorum' to the quorum \
+                     section of corosync.conf on all nodes, and restart Corosync"
                         .to_owned(),
                 );
             }
             check("a descriptor", (quorum.quorum_fd_get)(handles[1], &raw mut fds[1]))?;
-            check("a connection to its map", (cmap.cmap_initialize)(&raw mut handles[2]))?;
+            check("a connection to its cmap service", (cmap.cmap_initialize)(&raw mut handles[2]))?;
             check("a descriptor", (cmap.cmap_fd_get)(handles[2], &raw mut fds[2]))?;
         }
         let mut name = Name { length: 0, value: [0; NAME_MAX] };
@@ -356,7 +356,7 @@ impl Connection {
     pub(crate) fn me(&self) -> Result<Process, String> {
         let mut node = 0;
         // SAFETY: the handle is open.
-        check("the id of this node", unsafe {
+        check("the request for the local node id", unsafe {
             (self.cpg.cpg_local_get)(self.handles[0], &raw mut node)
         })?;
         Ok(Process { node: NodeId(node), pid: std::process::id() })
@@ -371,9 +371,9 @@ impl Connection {
             if joined == TRY_AGAIN {
                 return Ok(false);
             }
-            check("that this daemon joins its group", joined)?;
+            check("the request to join this daemon's process group", joined)?;
             let code = (self.quorum.quorum_trackstart)(self.handles[1], TRACK_CURRENT_AND_CHANGES);
-            check("to report about quorum", code)?;
+            check("the subscription to quorum changes", code)?;
             let keys: [(&CStr, c_int, Notify); 2] =
                 [(RELOADING, TRACK_VALUE, reloading), (UNBLOCK, TRACK_SET, unblocked)];
             for (key, events, notify) in keys {
@@ -385,7 +385,7 @@ impl Connection {
                     std::ptr::null_mut(),
                     &raw mut track,
                 );
-                check("to report changes of its configuration", code)?;
+                check("the subscription to configuration changes", code)?;
             }
         }
         Ok(true)
@@ -394,7 +394,7 @@ impl Connection {
     /// Cancels Corosync's `wait_for_all`. Any cancellation is reported as [`Input::Unblocked`].
     pub(crate) fn unblock(&self) -> Result<(), String> {
         // SAFETY: the handle is open, and the name is a constant.
-        check("to stop waiting for other nodes", unsafe {
+        check("the request to cancel wait_for_all", unsafe {
             (self.cmap.cmap_set_uint8)(self.handles[2], UNBLOCK.as_ptr(), 1)
         })
     }
@@ -416,7 +416,7 @@ impl Connection {
         };
         let ended = codes.iter().find(|code| ![OK, TRY_AGAIN].contains(*code));
         match ended {
-            Some(code) => Err(format!("the connection to Corosync has ended (error {code})")),
+            Some(code) => Err(format!("the connection to Corosync was lost (error {code})")),
             None => Ok(REPORTED.take()),
         }
     }
@@ -428,7 +428,7 @@ impl Connection {
         match unsafe { (self.cpg.cpg_mcast_joined)(self.handles[0], AGREED, &raw const part, 1) } {
             OK => Ok(()),
             TRY_AGAIN => Err(SendError::Busy),
-            code => Err(SendError::Failed(format!("Corosync refuses a message (error {code})"))),
+            code => Err(SendError::Failed(format!("Corosync rejected a message (error {code})"))),
         }
     }
 

@@ -22,7 +22,7 @@ impl TryFrom<Vec<u8>> for Name {
     type Error = &'static str;
 
     fn try_from(bytes: Vec<u8>) -> Result<Name, &'static str> {
-        if bytes.len() > NAME_MAX { Err("a name of more than 128 bytes") } else { Ok(Name(bytes)) }
+        if bytes.len() > NAME_MAX { Err("the name is longer than 128 bytes") } else { Ok(Name(bytes)) }
     }
 }
 
@@ -72,7 +72,7 @@ impl Message {
     pub(crate) fn encode_with(&self, text: &[u8]) -> Vec<u8> {
         let head = Vec::with_capacity(NAME_MAX + 16 + text.len());
         let mut bytes =
-            postcard::to_extend(self, head).expect("a message has nothing that cannot be encoded");
+            postcard::to_extend(self, head).expect("messages are always serializable");
         bytes.extend_from_slice(text);
         bytes
     }

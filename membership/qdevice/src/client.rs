@@ -305,10 +305,10 @@ impl Client {
             Link::Connecting | Link::Greeting | Link::StartingTls | Link::Introducing
                 if now >= self.connect_by =>
             {
-                self.end(now, "it has not answered in time");
+                self.end(now, "the witness did not respond in time");
             }
             Link::Up if now >= self.fresh + self.settings.heartbeat => {
-                self.end(now, "it does not answer any more");
+                self.end(now, "the witness stopped responding");
             }
             Link::Up => self.keep_up(now),
             _ => {}
@@ -443,7 +443,7 @@ impl Client {
             match frame {
                 Ok(frame) => self.message(now, frame),
                 Err(refused) => {
-                    self.end(now, &format!("it has sent an invalid message: {}", refused.error));
+                    self.end(now, &format!("the witness sent an invalid message: {}", refused.error));
                 }
             }
             if matches!(self.link, Link::Down(_) | Link::Ending) {
@@ -459,7 +459,7 @@ impl Client {
                 self.accepted(now);
             }
             (_, Message::InitReply { error, .. } | Message::ServerError(error)) => {
-                self.end(now, &format!("it refuses this node: {error}"));
+                self.end(now, &format!("the witness rejected this node: {error}"));
             }
             (Link::Up, Message::EchoReply) => {
                 while let Some((seq, sent)) = self.echoes.pop_front() {
@@ -486,17 +486,17 @@ impl Client {
                 | Message::HeuristicsChangeReply { ring, vote, .. },
             ) => self.decided(ring, vote),
             (Link::Up, Message::SetOptionReply(_)) => {}
-            (_, other) => self.end(now, &format!("it has sent an unexpected message: {other:?}")),
+            (_, other) => self.end(now, &format!("the witness sent an unexpected message: {other:?}")),
         }
     }
 
     fn greeted(&mut self, now: Instant, theirs: Tls) {
         match (self.settings.tls, theirs) {
             (Tls::Required, Tls::Off) => {
-                self.end(now, "it does not offer TLS, and `tls: required` is configured");
+                self.end(now, "the witness does not offer TLS, but `tls: required` is configured");
             }
             (Tls::Off, Tls::Required) => {
-                self.end(now, "it requires TLS, and `tls: off` is configured");
+                self.end(now, "the witness requires TLS, but `tls: off` is configured");
             }
             (Tls::Off, _) | (_, Tls::Off) => self.introduce(now),
             _ => {

@@ -89,16 +89,16 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Notice::Joined { cluster, node, address } => {
-                write!(f, "cluster {cluster}: node {node} has connected from {address}")
+                write!(f, "cluster {cluster}: node {node} connected from {address}")
             }
             Notice::Left { cluster, node, reason } => {
-                write!(f, "cluster {cluster}: node {node} is not connected any more: {reason}")
+                write!(f, "cluster {cluster}: node {node} disconnected: {reason}")
             }
             Notice::Refused { address, reason } => {
                 write!(f, "a connection from {address} was refused: {reason}")
             }
             Notice::Vote { cluster, members } if members.is_empty() => {
-                write!(f, "cluster {cluster}: nobody gets the vote")
+                write!(f, "cluster {cluster}: no partition gets the vote")
             }
             Notice::Vote { cluster, members } => {
                 let members: Vec<String> = members.iter().map(NodeId::to_string).collect();
@@ -219,7 +219,7 @@ impl Server {
                 }
             }
             Input::Received(bytes) => self.received(now, id, &bytes),
-            Input::Closed => self.left(now, id, "it has closed the connection"),
+            Input::Closed => self.left(now, id, "the client closed the connection"),
         }
     }
 
@@ -227,7 +227,7 @@ impl Server {
     pub fn handle_timeout(&mut self, now: Instant) {
         let silent = self.connections.iter().filter(|(_, c)| c.until <= now).map(|(id, _)| *id);
         for id in silent.collect::<Vec<_>>() {
-            self.drop_connection(now, id, "nothing was heard from it for too long");
+            self.drop_connection(now, id, "the connection timed out");
         }
         for name in self.clusters.keys().cloned().collect::<Vec<_>>() {
             self.give(now, &name);
@@ -236,7 +236,7 @@ impl Server {
 
     fn opened(&mut self, now: Instant, id: ConnectionId, address: String) {
         if self.connections.len() >= self.settings.connections_max {
-            let reason = format!("there are {} already", self.connections.len());
+            let reason = format!("the limit of {} connections is reached", self.connections.len());
             self.effects.push_back(Effect::Notice(Notice::Refused { address, reason }));
             self.effects.push_back(Effect::Close(id));
             return;
@@ -395,9 +395,9 @@ impl Server {
             let reason = match secured.filter(|_| error == ErrorCode::TLS_REQUIRED) {
                 Some(Connection { certificate: Some(name), cluster, .. }) => {
                     let cluster = cluster.as_deref().unwrap_or_default();
-                    format!("it is of cluster {cluster}, but its certificate is for {name}")
+                    format!("the client belongs to cluster {cluster}, but its certificate is for {name}")
                 }
-                Some(_) => "it has sent no certificate with a name".to_owned(),
+                Some(_) => "the client did not send a certificate with a name".to_owned(),
                 None => error.to_string(),
             };
             self.drop_connection(now, id, &reason);

@@ -157,13 +157,12 @@ impl fmt::Display for Unsafe {
                  file on all nodes, and start them again",
             ),
             Unsafe::NotExclusive => f.write_str(
-                "nodes that are not members could have quorum as well and would not know of the \
-                 change; start more nodes first. Until then restore the file, as a restarted daemon \
-                 would use it",
+                "nodes outside the membership could also have quorum and would miss the change; start more \
+                 nodes first. Until then, restore the file, because a restarted daemon would use it",
             ),
             Unsafe::TooEarly => f.write_str(
-                "this node has just joined, and does not know yet what the others did without it; try \
-                 again in a moment",
+                "this node has just joined and has not yet synchronized its quorum state; try again in a \
+                 moment",
             ),
             Unsafe::TooFewVotes { votes, needed } => write!(
                 f,
@@ -171,9 +170,9 @@ impl fmt::Display for Unsafe {
                  start more nodes first, or add fewer"
             ),
             Unsafe::TooLarge => f.write_str(
-                "the change of the votes is too large to be made at once: if the network failed \
-                 meanwhile, two partitions could have quorum; add or remove one vote at a time, and \
-                 switch auto_tie_breaker on or off separately",
+                "the change in votes is too large for one step: a network failure during the change could \
+                 leave two quorate partitions; add or remove one vote at a time, and enable or disable \
+                 auto_tie_breaker separately",
             ),
         }
     }

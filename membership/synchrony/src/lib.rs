@@ -419,7 +419,7 @@ impl Group {
         self.missed.insert(from, 0);
         let Some(message) = Message::decode(bytes) else {
             return self
-                .warn(format!("the daemon on node {} has sent an unreadable message", from.node));
+                .warn(format!("the daemon on node {} sent a malformed message", from.node));
         };
         match message {
             Message::State { change, state } => {
@@ -484,7 +484,7 @@ impl Group {
     fn exclude(&mut self, by: Process, process: Process) {
         if process == self.me {
             let reason = format!(
-                "node {} and the others continue without this daemon, which has not responded for {} s",
+                "node {} and the other members evicted this daemon, which did not respond for {} s",
                 by.node, BEATS_MISSED_MAX
             );
             self.effects.push_back(Effect::Excluded(reason));
@@ -493,8 +493,8 @@ impl Group {
         let was_member = self.now.members.remove(&process);
         if was_member {
             self.warn(format!(
-                "the daemon on node {} has not responded for {BEATS_MISSED_MAX} s, although Corosync runs \
-                 there: the others continue without it",
+                "the daemon on node {} has not responded for {BEATS_MISSED_MAX} s, although Corosync is \
+                 running there: evicting it",
                 process.node
             ));
             self.excluded.insert(process);
@@ -524,8 +524,8 @@ impl Group {
         let outnumbered = self.are_outnumbered(&members);
         if outnumbered && !self.view.outnumbered && !self.waits {
             self.warn(
-                "Systole runs on too few of the hosts that Corosync counts: the configuration cannot be \
-                 changed until it has been started on a majority"
+                "Systole is running on too few of Corosync's nodes: the configuration cannot be changed \
+                 until it is started on a majority"
             );
         }
         let step = if version >= VIEWS_PER_RING_SINCE { VIEWS_PER_RING } else { 1 };
@@ -584,9 +584,9 @@ impl Group {
         let has_votes = self.verdicts.values().all(|quorate| *quorate);
         if has_votes && self.waits && self.is_new {
             self.warn(
-                "Corosync has quorum, but this daemon has just started and waits for those on other \
-                 nodes, which may have a newer CIB: start them, or run 'systole quorum unblock' if \
-                 they are certainly off"
+                "Corosync has quorum, but this daemon has just started and is waiting for the daemons on \
+                 other nodes, which may have a newer CIB: start them, or run 'systole quorum unblock' if \
+                 you are sure that they are down"
             );
         }
         let quorate = has_votes && !self.waits;
@@ -605,8 +605,8 @@ impl Group {
         let (oldest, state) = oldest.map(|(process, state)| (*process, *state))?;
         if self.versions.common(state.versions).is_none() {
             let reason = format!(
-                "node {} can use {} of the protocol between nodes, this node {}: this node stays out of \
-                 the cluster until both have the same release, or two consecutive ones",
+                "node {} supports {} of the cluster protocol, but this node supports {}: this node cannot \
+                 join the cluster until both run the same release or consecutive releases",
                 oldest.node, state.versions, self.versions
             );
             self.effects.push_back(Effect::Excluded(reason));

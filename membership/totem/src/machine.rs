@@ -362,8 +362,8 @@ impl Totem {
     /// # Panics
     /// If the local node is not among the nodes, or there are more than 256 nodes.
     pub fn new(settings: Settings, now: Instant) -> Totem {
-        assert!(settings.nodes.iter().any(|n| n.node == settings.me), "the local node is a node");
-        assert!(settings.nodes.len() <= NODES_MAX, "more nodes than a frame can name");
+        assert!(settings.nodes.iter().any(|n| n.node == settings.me), "the local node is in the node list");
+        assert!(settings.nodes.len() <= NODES_MAX, "too many nodes for a frame");
         let me = settings.me;
         let keyring = Keyring::new(&settings.cluster_name, settings.key.as_deref());
         let sealer = {
@@ -499,7 +499,7 @@ impl Totem {
 
     /// The only way to change the phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
-        assert!(self.phase.leads_to(phase), "{:?} does not lead to {phase:?}", self.phase);
+        assert!(self.phase.leads_to(phase), "invalid transition from {:?} to {phase:?}", self.phase);
         self.phase = phase;
     }
 

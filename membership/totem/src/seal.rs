@@ -43,31 +43,31 @@ pub enum Reject {
     #[error("not a datagram of this protocol")]
     Malformed,
     /// The encryption mode differs from ours.
-    #[error("encryption is switched on at one side only")]
+    #[error("encryption is enabled on only one side")]
     Mode,
     /// The cluster name differs.
     #[error("from another cluster")]
     Cluster,
     /// A node that is not in the node list, or our own id.
-    #[error("from a node that is not in our node list, or has our own id")]
+    #[error("the sender is not in the node list, or has this node's id")]
     Sender,
     /// Decryption failed: wrong key or altered bytes.
-    #[error("the key does not fit")]
+    #[error("authentication failed: wrong key or corrupt datagram")]
     Key,
     /// A duplicate, or too old for the replay window.
     #[error("repeated")]
     Replay,
     /// Addressed to another node or link; datagrams are being redirected in transit.
-    #[error("meant for another node or link; somebody redirects datagrams")]
+    #[error("addressed to another node or link; datagrams are being redirected")]
     Misdirected,
     /// From an incarnation that has not answered the challenge.
     #[error(
-        "from an incarnation of its sender that does not answer; somebody repeats old datagrams, \
-         or two nodes have the same id"
+        "the sender's incarnation did not answer the challenge; old datagrams are being replayed, or two \
+         nodes have the same id"
     )]
     Unproven,
     /// Authentic, but not a frame.
-    #[error("not a frame")]
+    #[error("malformed frame")]
     Frame,
 }
 

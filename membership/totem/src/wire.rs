@@ -56,7 +56,7 @@ pub enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The frame is truncated.
-    #[error("the frame is cut short")]
+    #[error("the frame is truncated")]
     Short,
     /// A kind byte is unknown to this version.
     #[error("unknown kind {0}")]
@@ -68,7 +68,7 @@ pub enum WireError {
     #[error("{0} is too large for a counter")]
     Large(u64),
     /// There are extra bytes after the frame.
-    #[error("{0} bytes too many")]
+    #[error("{0} unexpected trailing bytes")]
     Trailing(usize),
 }
 

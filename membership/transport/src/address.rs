@@ -22,7 +22,7 @@ pub enum AddressError {
     #[error("this host has addresses of several nodes in corosync.conf ({0}); set their `name`")]
     Ambiguous(String),
     /// An address of the local node cannot be resolved.
-    #[error("ring{link}_addr \"{address}\" of the local node has no address: {problem}")]
+    #[error("cannot resolve ring{link}_addr \"{address}\" of the local node: {problem}")]
     Unresolved {
         link: u8,
         /// The address in the configuration.
@@ -171,8 +171,8 @@ pub(crate) fn resolve_nodes(
     }
     for (link, ip) in cut_off(&places, me) {
         tracing::warn!(
-            "ring{link}_addr of this node stands for {ip}, which other hosts cannot reach: correct \
-             this host's name in /etc/hosts, or write an IP address in corosync.conf"
+            "ring{link}_addr of this node resolves to {ip}, which other hosts cannot reach: correct this \
+             host's entry in /etc/hosts, or use an IP address in corosync.conf"
         );
     }
     Ok((places, later))

@@ -38,8 +38,8 @@ impl Answers {
                 Ok(socket) => sockets.push(socket),
                 Err(error) => tracing::info!(
                     %error,
-                    "{name}: this node cannot see whether the daemon of a silent node has ended, and \
-                     waits for such a node as long as for any other one"
+                    "{name}: this node cannot detect that the daemon on an unresponsive node has exited, \
+                     so the normal failure timeout always applies"
                 ),
             }
         }

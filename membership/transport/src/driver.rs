@@ -300,15 +300,15 @@ impl Driver {
             return;
         }
         tracing::error!(
-            "the daemon's main loop has not responded for {} s: this node stays silent until it \
-             does, so that the other nodes recover its resources; check for a hanging disk and for \
-             a lack of memory or processor time",
+            "the daemon's main loop has not responded for {} s: this node stops sending until it responds, \
+             so that the other nodes recover its resources; check for a hung disk and for memory or CPU \
+             shortage",
             pause.as_secs()
         );
         while pulse.overdue().is_some() {
             thread::sleep(PULSE_CHECK);
         }
-        tracing::warn!("the daemon's main loop responds again: this node rejoins the others");
+        tracing::warn!("the daemon's main loop is responding again: this node is rejoining the cluster");
     }
 
     fn prepare_thread(&mut self) {
@@ -324,7 +324,7 @@ impl Driver {
         if let Some(nice) = self.config.nice
             && let Err(error) = realtime::set_nice(nice)
         {
-            tracing::warn!(%error, nice, "cannot set the priority of the ring");
+            tracing::warn!(%error, nice, "cannot set the priority of the ring thread");
         }
         if self.lock_memory {
             match realtime::lock_memory() {
@@ -334,7 +334,7 @@ impl Driver {
                      this node"
                 ),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot lock the memory: swapping may delay this node");
+                    tracing::warn!(%error, "cannot lock memory: swapping may delay this node");
                 }
             }
         }
@@ -353,7 +353,7 @@ impl Driver {
                 thread::sleep(RESOLVE_AGAIN);
                 rest.retain(|u| match address::resolve(&u.address, u.port, version.as_deref()) {
                     Ok(place) => {
-                        tracing::info!(node = %u.node, link = u.link, %place, "address found");
+                        tracing::info!(node = %u.node, link = u.link, %place, "address resolved");
                         mail.insist(Mail::Resolved(u.clone(), place), || shared.ring_bell());
                         false
                     }

@@ -51,7 +51,7 @@ pub enum SubmitError {
     #[error("the message is larger than 64 MiB")]
     TooLarge,
     /// The node has left the ring.
-    #[error("the ring was left")]
+    #[error("this node has left the ring")]
     Stopped,
     /// Not supported by this backend; the text names the program to use instead.
     #[error("{0}")]
@@ -146,7 +146,7 @@ impl Transport {
             Some(options.key.clone().map_or_else(load, Ok)?)
         } else {
             tracing::warn!(
-                "encryption is switched off: anybody on the network can join the cluster"
+                "encryption is disabled: any host on the network can join the cluster"
             );
             None
         };

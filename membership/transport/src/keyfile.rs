@@ -30,7 +30,7 @@ impl Key {
         let mut bytes = vec![0; LEN_MADE];
         SystemRandom::new()
             .fill(&mut bytes)
-            .map_err(|_| io::Error::other("the system gives no random numbers"))?;
+            .map_err(|_| io::Error::other("the system's random number generator failed"))?;
         Ok(Key(bytes))
     }
 
@@ -56,16 +56,15 @@ impl fmt::Debug for Key {
 pub enum KeyError {
     /// The file does not exist.
     #[error(
-        "the key file {0} does not exist; create one with `systole keygen` and copy it to all \
-         nodes, or switch encryption off in corosync.conf with `crypto_cipher: none` and \
-         `crypto_hash: none`"
+        "the key file {0} does not exist; create one with `systole keygen` and copy it to all nodes, or \
+         disable encryption in corosync.conf with `crypto_cipher: none` and `crypto_hash: none`"
     )]
     Missing(PathBuf),
     /// The file is accessible to other users.
     #[error("the key file {path} has mode {mode:04o}; run `chmod 0400 {path}`")]
     Mode { path: PathBuf, mode: u32 },
     /// The file belongs to another user.
-    #[error("the key file {path} belongs to user {owner}; run `chown root {path}`")]
+    #[error("the key file {path} is owned by user {owner}; run `chown root {path}`")]
     Owner {
         path: PathBuf,
         /// The owner's user id.
@@ -80,7 +79,7 @@ pub enum KeyError {
     #[error("the key file {0} is not random; create a new one")]
     NotRandom(PathBuf),
     /// A key exists already and is not overwritten.
-    #[error("the key file {0} exists already; remove it first if all nodes are to get a new key")]
+    #[error("the key file {0} already exists; remove it first to generate a new key for all nodes")]
     Exists(PathBuf),
     /// The file cannot be read or written.
     #[error("the key file {path}: {source}")]
@@ -148,7 +147,7 @@ pub(crate) fn random_u64() -> io::Result<u64> {
     let mut bytes = [0; 8];
     SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| io::Error::other("the system gives no random numbers"))?;
+        .map_err(|_| io::Error::other("the system's random number generator failed"))?;
     Ok(u64::from_le_bytes(bytes))
 }
 

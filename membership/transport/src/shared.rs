@@ -115,7 +115,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// A thread or eventfd cannot be created.
-    #[error("cannot get a thread or file descriptor from the system: {0}")]
+    #[error("cannot create a thread or file descriptor: {0}")]
     System(#[from] io::Error),
 }
 

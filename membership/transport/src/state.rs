@@ -63,8 +63,8 @@ pub(crate) fn load(dir: &Path) -> Saved {
             file = %path_of(dir).display(),
             ring_seq,
             incarnation,
-            "a number in this file is implausibly high and is ignored; if the ring is not \
-             encrypted, somebody on the network may have caused it"
+            "ignoring an implausibly high number in this file; if the ring is not encrypted, a forged \
+             packet may have caused it"
         );
     }
     let within = |value, max| if value > max { 0 } else { value };
@@ -116,7 +116,7 @@ impl Writer {
                 let saved = next.lock().unwrap_or_else(PoisonError::into_inner).take();
                 let Some(saved) = saved else { continue };
                 if let Err(error) = save(&dir, saved) {
-                    tracing::warn!(%error, dir = %dir.display(), "cannot save the ring's number");
+                    tracing::warn!(%error, dir = %dir.display(), "cannot save the ring sequence number");
                 }
             }
         })?;

@@ -35,9 +35,10 @@ use tokio_rustls::rustls::{
 /// The common name of a witness.
 const WITNESS: &str = "Qnetd Server";
 /// Advice for when a node sends an SNI value that is not a host name.
-pub(crate) const NAME_REMEDY: &str = "corosync-qdevice calls the witness by the common name of its certificate, and 'Qnetd Server' is \
-     not a host name: issue one for a host name (certutil -S -n 'QNetd Cert' -s CN=HOST -c 'QNet CA' …) \
-     and start corosync-qdevice with -S net_nss_qnetd_cn=HOST";
+pub(crate) const NAME_REMEDY: &str = "corosync-qdevice uses the common name of the witness's certificate \
+    as the TLS server name, and 'Qnetd Server' is not a host name: issue a certificate for a host name \
+    (certutil -S -n 'QNetd Cert' -s CN=HOST -c 'QNet CA' …) and start corosync-qdevice with -S \
+    net_nss_qnetd_cn=HOST";
 /// The CA's name in both databases.
 const CA: &str = "QNet CA";
 
@@ -141,14 +142,14 @@ fn write_secret(path: &Path, content: &[u8]) -> std::io::Result<()> {
 fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).output().with_context(|| {
-        format!("cannot run {program}; it is in the package libnss3-tools or openssl")
+        format!("cannot run {program}; install the package libnss3-tools or openssl")
     })?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{program} failed: {}", said.trim());
     Ok(output.stdout)
 }
 
-#[expect(deprecated, reason = "it lacks post-quantum algorithms, and votes need not stay secret")]
+#[expect(deprecated, reason = "the provider omits post-quantum algorithms, and votes are not confidential")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(crypto::ring::default_provider())
 }

@@ -24,7 +24,7 @@ pub(crate) async fn run(commands: Vec<Vec<String>>, limit: Duration) -> bool {
     match tokio::time::timeout(limit, all).await {
         Ok(passed) => passed,
         Err(_) => {
-            tracing::warn!(?limit, "the quorum device's heuristics take too long, and fail");
+            tracing::warn!(?limit, "the quorum device's heuristics timed out and count as failed");
             false
         }
     }
@@ -38,11 +38,11 @@ async fn succeeds(words: &[String]) -> bool {
     match command.status().await {
         Ok(status) if status.success() => true,
         Ok(status) => {
-            tracing::info!(program, %status, "a check of the quorum device's heuristics failed");
+            tracing::info!(program, %status, "a quorum device heuristics command failed");
             false
         }
         Err(error) => {
-            tracing::warn!(program, %error, "cannot run a check of the quorum device's heuristics");
+            tracing::warn!(program, %error, "cannot run a quorum device heuristics command");
             false
         }
     }

@@ -77,8 +77,8 @@ impl Device {
                 }
                 Err(error) => tracing::error!(
                     %error,
-                    "cannot start a thread for the quorum device: this node has none of its votes \
-                     until the daemon is restarted"
+                    "cannot start a thread for the quorum device: this node does not get the device's \
+                     votes until the daemon is restarted"
                 ),
             },
         }
@@ -207,7 +207,7 @@ impl Driver {
                     None
                 }
                 read = read(&mut self.stream, &mut buffer) => Some(match read {
-                    Ok(0) => self.closed("it has closed the connection".to_owned()),
+                    Ok(0) => self.closed("the witness closed the connection".to_owned()),
                     Ok(count) => Input::Received(buffer[..count].to_vec()),
                     Err(error) => self.closed(error.to_string()),
                 }),
@@ -242,8 +242,8 @@ impl Driver {
                 Ok(show::node(settings, &self.device, &status, now, question.verbose))
             }
             "shutdown" => {
-                Err("the quorum device is a part of the cluster's daemon, and ends with \
-                               it; to go on without it, remove it from corosync.conf"
+                Err("the quorum device is part of the cluster daemon and stops with it; to run without the \
+                    device, remove it from corosync.conf"
                     .to_owned())
             }
             other => Err(format!("unknown command '{other}'")),
@@ -294,7 +294,7 @@ impl Driver {
         let error = match sent {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "it takes no data".to_owned(),
+            Err(_) => "sending to the witness timed out".to_owned(),
         };
         let input = self.closed(error);
         self.machine.handle(self.clock.now(), input);
@@ -331,7 +331,8 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
         let _ = tokio::task::spawn_blocking(export).await;
     }
     let found = tokio::net::lookup_host((device.host.as_str(), device.port)).await?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no usable address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to a usable \
+        address");
     for address in found.filter(fits) {
         match TcpStream::connect(address).await {
             Ok(stream) => {
@@ -346,7 +347,7 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
 
 /// Starts TLS. The certificates are reread each time because they may have been renewed.
 async fn secure(stream: Stream, host: String) -> anyhow::Result<Stream> {
-    let Stream::Plain(stream) = stream else { bail!("TLS has begun already") };
+    let Stream::Plain(stream) = stream else { bail!("TLS has already started") };
     let config = tokio::task::spawn_blocking(|| certificates::of_node(host)).await??;
     // The verifier checks the witness's name, regardless of this address.
     let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());

@@ -76,8 +76,8 @@ async fn serve(options: &Options, tls: Option<Arc<ServerConfig>>) -> anyhow::Res
     })?;
     let mut questions = tools::listen(&options.socket)
         .with_context(|| format!("cannot use the socket {}", options.socket.display()))?;
-    let mut terminate = signal(SignalKind::terminate()).context("cannot catch signals")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot catch signals")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     let (events, mut inbox) = mpsc::channel(EVENTS_MAX);
     let clock = Clock::start();
     let machine = Server::new(options.settings, clock.now());
@@ -134,7 +134,7 @@ impl Witness {
         let (events, acceptor) = (self.events.clone(), self.acceptor.clone());
         tokio::spawn(async move {
             if let Err(error) = connection(id, stream, inbox, &events, acceptor).await {
-                tracing::debug!(%from, %error, "a connection has ended");
+                tracing::debug!(%from, %error, "connection closed");
             }
             // Fails only during process exit.
             let _ = events.send((id, Input::Closed)).await;
@@ -185,9 +185,9 @@ fn refused(from: SocketAddr, error: &io::Error) {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let remedy = match inner {
         Some(Error::PeerMisbehaved(ServerNameMustContainOneHostName)) => certificates::NAME_REMEDY,
-        _ => "the node needs a certificate that this witness's CA has issued",
+        _ => "the node needs a certificate issued by this witness's CA",
     };
-    tracing::warn!(%from, %error, "a node cannot begin TLS; {remedy}");
+    tracing::warn!(%from, %error, "TLS handshake with a node failed; {remedy}");
 }
 
 /// Relays messages between a node and the state machine until either closes the connection.
@@ -213,7 +213,7 @@ async fn connection(
                 }
                 Some(Order::StartTls) => {
                     let (Stream::Plain(plain), Some(acceptor)) = (stream, &acceptor) else {
-                        return Err(io::Error::other("TLS has begun already"));
+                        return Err(io::Error::other("TLS has already started"));
                     };
                     let from = plain.peer_addr()?;
                     let begun = tokio::time::timeout(PEER_MAX, acceptor.accept(plain)).await?;

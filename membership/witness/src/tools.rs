@@ -66,7 +66,7 @@ async fn serve(stream: UnixStream, questions: &mpsc::Sender<Question>) -> io::Re
         Ok(question) => {
             // Fails only during process exit.
             let _ = questions.send(question).await;
-            receiver.await.unwrap_or_else(|_| Err("it is about to end".to_owned()))
+            receiver.await.unwrap_or_else(|_| Err("the daemon is shutting down".to_owned()))
         }
         Err(reason) => Err(reason),
     };

@@ -12,10 +12,10 @@ use crate::ocf::{self, Context, ExitCode, Failure};
 pub(crate) const METADATA: Metadata = Metadata {
     name: "container",
     short: "A container run by Podman or Docker",
-    long: "Creates and starts a container from an image, watches it, and stops and removes it. \
-           Uses the runtime's command or, if a socket is given, its REST interface. A leftover \
-           container of the same name is replaced at start (or restarted, with reuse), so that the \
-           container always matches the configuration.",
+    long: "Creates and starts a container from an image, monitors it, and stops and removes it. Uses the \
+        runtime's command or, if a socket is set, its REST API. A leftover container of the same name is \
+        replaced at start (or restarted, with reuse), so that the container always matches the \
+        configuration.",
     parameters: &[
         Parameter::new("image", Kind::Text, None, "Image", "Image to run.").required(),
         Parameter::new(
@@ -23,7 +23,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Text,
             None,
             "Name of the container",
-            "By default the name of the resource.",
+            "Defaults to the resource name.",
         )
         .unique(),
         Parameter::new(
@@ -38,23 +38,23 @@ pub(crate) const METADATA: Metadata = Metadata {
             "socket",
             Kind::Text,
             None,
-            "Socket of the REST interface",
-            "Path of the runtime's Docker-compatible socket. If set, state, stop, kill and \
-             removal go through it and not through the command.",
+            "Socket of the REST API",
+            "Path of the runtime's Docker-compatible socket. If set, state queries, stop, kill and removal \
+             use the socket instead of the command.",
         ),
         Parameter::new(
             "run_opts",
             Kind::Text,
             None,
             "Options for run",
-            "Further options for the runtime's run command, split at spaces; quotes are supported.",
+            "Additional options for the runtime's run command, split at spaces; quotes are supported.",
         ),
         Parameter::new(
             "run_cmd",
             Kind::Text,
             None,
             "Command in the container",
-            "Command and arguments instead of the image's own, split at spaces; quotes are \
+            "Command and arguments that override the image's default, split at spaces; quotes are \
              supported.",
         ),
         Parameter::new(
@@ -76,25 +76,25 @@ pub(crate) const METADATA: Metadata = Metadata {
             "allow_pull",
             Kind::Boolean,
             Some("false"),
-            "Fetch a missing image",
-            "Fetch the image at start if this host does not have it. Off, start fails at once \
-             on a host without the image.",
+            "Pull a missing image",
+            "Pull the image at start if it is missing on this host. If false, start fails immediately on a \
+             host without the image.",
         ),
         Parameter::new(
             "reuse",
             Kind::Boolean,
             Some("false"),
             "Keep the container",
-            "Start a stopped container of this name again instead of replacing it, and do not \
-             remove it at stop.",
+            "Restart a stopped container of this name instead of replacing it, and do not remove it at \
+             stop.",
         ),
         Parameter::new(
             "stop_timeout",
             Kind::Integer,
             Some("10"),
-            "Seconds to stop gracefully",
-            "How long the container may take to end at stop before it is killed; never more \
-             than three quarters of the stop action's own timeout.",
+            "Grace period for stop, in seconds",
+            "Time that the container has to exit at stop before it is killed; capped at three quarters of \
+             the stop action's timeout.",
         )
         .reloadable(),
         Parameter::new(
@@ -341,7 +341,7 @@ fn start(config: &Config) -> Result<(), Failure> {
             }
             State::Absent => {
                 return Err(Failure::generic(format!(
-                    "Container {} disappeared after its start",
+                    "Container {} disappeared after it was started",
                     config.name
                 )));
             }

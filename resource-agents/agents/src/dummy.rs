@@ -11,31 +11,31 @@ use crate::statefile::StateFile;
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "dummy",
-    short: "Pretends to run something",
-    long: "Keeps a file while it is \"running\" and does nothing else. For trying out and testing \
-           a cluster: actions can be made to fail on certain hosts.",
+    short: "Dummy resource for testing",
+    long: "Maintains a state file while it is \"running\" and does nothing else. Intended for testing a \
+        cluster: actions can be configured to fail on specific hosts.",
     parameters: &[
         Parameter::new(
             "state",
             Kind::Text,
             None,
             "State file",
-            "Absolute path of the file whose existence means \"running\". By default it is named \
-             after the resource, in a folder that is emptied when the host restarts.",
+            "Absolute path of the file whose existence means \"running\". By default it is named after the \
+             resource, in a directory that is cleared at reboot.",
         )
         .unique(),
         Parameter::new(
             "passwd",
             Kind::Text,
             None,
-            "A password that does nothing",
-            "Ignored; for trying out secret parameters.",
+            "Dummy password parameter",
+            "Ignored; for testing secret parameters.",
         ),
         Parameter::new(
             "fake",
             Kind::Text,
             Some("dummy"),
-            "A parameter that does nothing",
+            "Dummy reloadable parameter",
             "Ignored; a change causes a reload-agent instead of a restart.",
         )
         .reloadable(),
@@ -43,7 +43,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             "op_sleep",
             Kind::Integer,
             Some("0"),
-            "Seconds each action takes",
+            "Duration of each action, in seconds",
             "Every action sleeps this long.",
         )
         .reloadable(),
@@ -67,7 +67,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             "envfile",
             Kind::Text,
             None,
-            "File for the environment",
+            "Environment dump file",
             "If set, each action writes its environment to this file, one variable per line.",
         )
         .reloadable(),
@@ -147,7 +147,7 @@ fn fail_if_listed(context: &Context, parameter: &str, action: &str) -> Result<()
         return Ok(());
     };
     if hosts.split([' ', ',']).any(|host| host == node) {
-        let reason = format!("{action} fails on {node} because it is listed in {parameter}");
+        let reason = format!("{action} failed on {node} because the node is listed in {parameter}");
         return Err(Failure::generic(reason));
     }
     Ok(())

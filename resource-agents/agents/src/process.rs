@@ -23,16 +23,16 @@ const STOP_TIMEOUT_S: u64 = 10;
 pub(crate) const METADATA: Metadata = Metadata {
     name: "process",
     short: "Runs a program",
-    long: "Runs a program that stays in the foreground, in a session of its own. Stop ends all \
-           processes of that session and their descendants, and waits until they are gone.",
+    long: "Runs a foreground program in its own session. Stop terminates all processes of that session and \
+        their descendants, and waits until they have exited.",
     parameters: &[
         Parameter::new(
             "command",
             Kind::Text,
             None,
             "Program with arguments",
-            "Absolute path of the program and its arguments, separated by blanks. They are not \
-             passed through a shell, so quotes have no effect.",
+            "Absolute path of the program and its arguments, separated by spaces. They are not passed \
+             through a shell, so quotes have no effect.",
         )
         .required(),
         Parameter::new(
@@ -40,17 +40,17 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Text,
             None,
             "State file",
-            "Absolute path of the file with the process id. By default it is named after the \
-             resource, in a folder that is emptied when the host restarts.",
+            "Absolute path of the PID file. By default it is named after the resource, in a directory that \
+             is cleared at reboot.",
         )
         .unique(),
         Parameter::new(
             "stop_timeout",
             Kind::Integer,
             Some("10"),
-            "Seconds until it is killed",
-            "How many seconds the program may take to end after SIGTERM before it gets SIGKILL; \
-             never more than nine tenths of the stop action's own timeout.",
+            "Grace period for stop, in seconds",
+            "Seconds that the program has to exit after SIGTERM before it receives SIGKILL; capped at nine \
+             tenths of the stop action's timeout.",
         )
         .reloadable(),
     ],
@@ -106,7 +106,7 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
     let program = program.split_whitespace().next().unwrap_or("the program");
     match living(&mut family)?.first() {
         Some(pid) => {
-            Err(Failure::generic(format!("{program} has exited, but its process {pid} has not")))
+            Err(Failure::generic(format!("{program} has exited, but its process {pid} is still running")))
         }
         None if context.is_probe() => Err(Failure::answer(ExitCode::NotRunning)),
         None => Err(Failure::new(ExitCode::NotRunning, format!("{program} has exited"))),
@@ -159,7 +159,7 @@ fn start<'a>(
         Ok(Some(status)) => {
             // The program may have forked into the background.
             stop(context, state)?;
-            Err(Failure::generic(format!("{program} exited right after its start: {status}")))
+            Err(Failure::generic(format!("{program} exited immediately after starting: {status}")))
         }
         _ => Ok(()),
     }
@@ -187,7 +187,7 @@ fn end(context: &Context, mut family: Family) -> Result<(), Failure> {
             signal(&left, Signal::SIGKILL)?;
         }
         if begun.elapsed() >= context.timeout() {
-            return Err(Failure::generic(format!("Process {pid} is still there after SIGKILL")));
+            return Err(Failure::generic(format!("Process {pid} still exists after SIGKILL")));
         }
         sleep(pause);
         pause = (pause * 2).min(Duration::from_millis(50));

@@ -8,17 +8,17 @@ use crate::statefile::StateFile;
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "stateful",
-    short: "Pretends to run something that can be promoted",
-    long: "Keeps a file with its role and sets promotion scores. For trying out and testing \
-           promotable clones.",
+    short: "Dummy promotable resource for testing",
+    long: "Stores its role in a state file and sets promotion scores. Intended for testing promotable \
+        clones.",
     parameters: &[
         Parameter::new(
             "state",
             Kind::Text,
             None,
             "State file",
-            "Absolute path of the file that holds the role. By default it is named after the \
-             resource, in a folder that is emptied when the host restarts.",
+            "Absolute path of the file that stores the role. By default it is named after the resource, in \
+             a directory that is cleared at reboot.",
         )
         .unique(),
         Parameter::new(
@@ -26,7 +26,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Integer,
             Some("10"),
             "Score while promoted",
-            "Promotion score the host has while the resource is promoted on it.",
+            "Promotion score of the host while the resource is promoted on it.",
         )
         .reloadable(),
         Parameter::new(
@@ -34,14 +34,14 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Integer,
             Some("5"),
             "Score while unpromoted",
-            "Promotion score the host has while the resource runs unpromoted on it.",
+            "Promotion score of the host while the resource is unpromoted on it.",
         )
         .reloadable(),
         Parameter::new(
             "notify_log",
             Kind::Text,
             None,
-            "File for notifications",
+            "Notification log file",
             "If set, each notification adds a line to this file: type, operation, hosts.",
         )
         .reloadable(),

@@ -25,11 +25,11 @@ use place::{Place, Wanted};
 pub(crate) const METADATA: Metadata = Metadata {
     name: "vip",
     short: "An IPv4 or IPv6 address that moves between hosts",
-    long: "Adds an address to a network interface, announces it to the neighbours (gratuitous ARP \
-           or unsolicited neighbour advertisement, repeated in the background), and checks that \
-           the address is still there. If no interface is given, the one in the address's network \
-           is used. The cluster moves the address away from a node whose interface has no carrier, \
-           if another node can take it. A node's own address is refused, and never removed.",
+    long: "Adds an address to a network interface, announces it (gratuitous ARP or unsolicited neighbour \
+        advertisement, repeated in the background), and monitors its presence. If no interface is \
+        specified, the one in the address's network is used. The cluster moves the address away from a \
+        node whose interface has no carrier, if another node can host it. A node's own address is \
+        rejected, and never removed.",
     parameters: &[
         Parameter::new("ip", Kind::Text, None, "Address", "The IPv4 or IPv6 address.")
             .required()
@@ -38,8 +38,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             "cidr_netmask",
             Kind::Text,
             None,
-            "Length of the network part",
-            "In bits (24), or for IPv4 as a mask (255.255.255.0). By default that of the \
+            "Network prefix length",
+            "In bits (24), or for IPv4 as a mask (255.255.255.0). Defaults to the prefix length of the \
              interface's network.",
         ),
         Parameter::new(
@@ -69,7 +69,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             "nodad",
             Kind::Boolean,
             Some("true"),
-            "Use an IPv6 address at once",
+            "Skip IPv6 duplicate address detection",
             "IPv6 only: skip the kernel's duplicate address detection, which takes about a \
              second. The cluster already ensures that only one host has the address.",
         ),
@@ -85,7 +85,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             "conflict_wait",
             Kind::Integer,
             Some("0"),
-            "Milliseconds to look for another owner",
+            "Address conflict check time, in milliseconds",
             "IPv4 only: how long to check whether another host uses the address before adding it \
              (at most 2000). Start fails if one does. 0 skips the check.",
         )
@@ -111,9 +111,9 @@ pub(crate) const METADATA: Metadata = Metadata {
             "arp_repeat_delay",
             Kind::Integer,
             Some("5000"),
-            "Milliseconds until announcements are repeated",
-            "The announcements are repeated once after this time (at most 60000), for switches \
-             and neighbours that have missed them. 0 does not repeat them.",
+            "Delay before repeating announcements, in milliseconds",
+            "The announcements are repeated once after this delay (at most 60000), for switches and \
+             neighbours that missed them. 0 disables the repetition.",
         )
         .reloadable(),
         Parameter::new(
@@ -121,18 +121,18 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Boolean,
             Some("true"),
             "Move when the link is lost",
-            "Avoid nodes whose interface is down or has no carrier, as long as another node can \
-             take the address. Set it to false if another resource brings the link up.",
+            "Avoid nodes whose interface is down or has no carrier, as long as another node can host the \
+             address. Set to false if another resource brings the link up.",
         )
         .reloadable(),
         Parameter::new(
             "check_gateway",
             Kind::Text,
             Some("false"),
-            "Move when the gateway does not answer",
-            "\"true\" for the gateway of the interface's default route, or an IP address. Every \
-             node pings it five times a second through the interface. Nodes that get no answer \
-             are avoided, as long as another node can take the address.",
+            "Move when the gateway is unreachable",
+            "\"true\" for the gateway of the interface's default route, or an IP address. Every node pings \
+             it five times a second through the interface. Nodes that get no reply are avoided, as long \
+             as another node can host the address.",
         )
         .reloadable(),
         Parameter::new(

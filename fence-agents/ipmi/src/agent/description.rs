@@ -7,8 +7,8 @@ use super::options::SPECS;
 
 pub(super) const AGENT: Agent = Agent {
     short: "Fence agent for IPMI 2.0",
-    long: "Switches a host's power through its BMC, with IPMI 2.0 (RMCP+, cipher suites 3 and 17). \
-           Succeeds only once the BMC has reported the requested power state.",
+    long: "Controls a host's power through its BMC, using IPMI 2.0 (RMCP+, cipher suites 3 and 17). \
+        Succeeds only after the BMC reports the requested power state.",
     specs: SPECS,
     actions: ACTIONS,
 };

@@ -17,7 +17,7 @@ const OWN: [Spec; 14] = [
         "auth",
         Choice(&["md5", "password", "none"]),
         None,
-        "Ignored: that is IPMI 1.5, and IPMI 2.0 is always used",
+        "Ignored: applies to IPMI 1.5, and IPMI 2.0 is always used",
     ),
     spec(
         "cipher",
@@ -26,7 +26,7 @@ const OWN: [Spec; 14] = [
         "cipher",
         Text,
         None,
-        "Cipher suite, 3 or 17. By default 17, or 3 if the BMC refuses it",
+        "Cipher suite, 3 or 17. Defaults to 17, or 3 if the BMC rejects 17",
     ),
     spec(
         "hexadecimal_kg",
@@ -35,7 +35,7 @@ const OWN: [Spec; 14] = [
         "key",
         Text,
         None,
-        "The BMC's own key (Kg) in hexadecimal",
+        "BMC key (Kg) in hexadecimal",
     ),
     spec("ipport", Some('u'), "ipport", "port", Integer, Some("623"), "UDP port of the BMC"),
     spec(
@@ -54,7 +54,7 @@ const OWN: [Spec; 14] = [
         "method",
         Choice(&["onoff", "cycle"]),
         Some("onoff"),
-        "How to reboot. cycle succeeds only if the power was seen off",
+        "Reboot method. cycle succeeds only if the BMC reports the power off",
     ),
     spec(
         "plug",
@@ -83,7 +83,7 @@ const OWN: [Spec; 14] = [
         "seconds",
         Seconds,
         Some("3"),
-        "Time limit of a command; 0 for none",
+        "Command timeout; 0 disables it",
     ),
     spec(
         "ipmitool_path",
@@ -126,7 +126,7 @@ impl Options {
         let level = text("privlvl").unwrap_or_default();
         Ok(Self {
             ip: ip.to_owned(),
-            port: port.parse().map_err(|_| format!("ipport={port} is not a port"))?,
+            port: port.parse().map_err(|_| format!("ipport={port} is not a valid port"))?,
             username: text("username").unwrap_or_default().to_owned(),
             bmc_key: hexadecimal(text("hexadecimal_kg").unwrap_or_default())?,
             suites: suites(text("cipher"))?,

@@ -149,8 +149,8 @@ impl SharedDisk {
     pub(super) fn cut_off(&self, own: Key, victim: Key) -> Result<(), String> {
         if !self.over_any(|path| reserve::cut_off(path, own, victim))? {
             eprintln!(
-                "{}: it does not support PREEMPT AND ABORT, so what the node had sent before it was cut \
-                 off may still be written",
+                "{}: the disk does not support PREEMPT AND ABORT, so writes that the node issued before it \
+                 was fenced may still complete",
                 self.name
             );
         }

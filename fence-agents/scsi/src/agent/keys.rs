@@ -134,7 +134,7 @@ pub(super) fn of_target(options: &Options) -> Result<Key, String> {
 pub(super) fn all_of_target(options: &Options) -> Result<Vec<Key>, String> {
     match (options.key, options.node.as_str()) {
         (Some(key), _) => Ok(vec![key]),
-        (None, "") => Err("the node is missing: set plug or key".to_owned()),
+        (None, "") => Err("no node is specified: set plug or key".to_owned()),
         (None, node) => cluster(options)?.possible_keys(node, &options.plug, options.hashed),
     }
 }

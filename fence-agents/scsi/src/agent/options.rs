@@ -9,10 +9,10 @@ use super::Key;
 
 pub(super) const AGENT: Agent = Agent {
     short: "Fence agent for persistent reservations of SCSI and NVMe disks",
-    long: "Cuts nodes off from shared disks. Each node registers a key of its own with the disks \
-           (on), and only registered nodes can write to them. To fence a node, another one removes \
-           its key (off). The node continues to run, but can no longer write. NVMe disks know nodes by \
-           /etc/nvme/hostid, which must differ on all of them.",
+    long: "Revokes a node's write access to shared disks. Each node registers its own key with the disks \
+        (on), and only registered nodes can write to them. To fence a node, another node removes its key \
+        (off). The fenced node keeps running, but can no longer write. NVMe disks identify nodes by \
+        /etc/nvme/hostid, which must be unique to each node.",
     specs: SPECS,
     actions: &[
         "name=\"on\" on_target=\"1\" automatic=\"1\"",
@@ -27,7 +27,7 @@ pub(super) const AGENT: Agent = Agent {
 
 /// All options, in the order of the metadata.
 const SPECS: &[Spec] = &[
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "What to do").required(),
+    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action").required(),
     spec(
         "aptpl",
         Some('a'),
@@ -35,7 +35,7 @@ const SPECS: &[Spec] = &[
         "",
         Switch,
         None,
-        "The disks keep registrations and reservations if they lose power. Not all can",
+        "Preserve registrations and reservations across a power loss. Not all disks support this",
     ),
     spec(
         "devices",
@@ -44,7 +44,7 @@ const SPECS: &[Spec] = &[
         "devices",
         Text,
         None,
-        "The shared disks, separated by commas, such as /dev/disk/by-id/…. By default those of LVM's \
+        "Comma-separated list of shared disks, such as /dev/disk/by-id/…. Defaults to the disks of LVM's \
          shared volume groups",
     ),
     spec(
@@ -54,7 +54,7 @@ const SPECS: &[Spec] = &[
         "key",
         Text,
         None,
-        "The node's key, in hexadecimal. By default it follows from the node's name",
+        "The node's key, in hexadecimal. By default it is derived from the node name",
     ),
     spec("plug", Some('n'), "plug", "nodename", Text, None, "Name of the node")
         .formerly("port")
@@ -84,7 +84,7 @@ const SPECS: &[Spec] = &[
         "",
         Switch,
         None,
-        "Ignored: disks are always opened for reading only",
+        "Ignored: disks are always opened read-only",
     ),
     spec("suppress_errors", None, "suppress-errors", "", Switch, None, "Ignored")
         .formerly("suppress-errors"),
@@ -96,7 +96,7 @@ const SPECS: &[Spec] = &[
     spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
     spec("help", Some('h'), "help", "", Switch, None, "Print this help"),
     spec("plug_separator", None, "plug-separator", "char", Text, Some(","), "Ignored"),
-    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Pause before fencing"),
+    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Delay before fencing"),
     spec("disable_timeout", None, "disable-timeout", "true/false", Text, None, "Ignored"),
     spec("login_timeout", None, "login-timeout", "seconds", Seconds, Some("5"), "Ignored"),
     spec(
@@ -106,7 +106,7 @@ const SPECS: &[Spec] = &[
         "seconds",
         Seconds,
         Some("20"),
-        "Time limit of a command to a disk. If a path hangs, the next one is used after that time",
+        "Timeout for a disk command. If a path hangs, the next path is tried after this timeout",
     ),
     spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Ignored"),
     spec("shell_timeout", None, "shell-timeout", "seconds", Seconds, Some("3"), "Ignored"),
@@ -127,7 +127,7 @@ const SPECS: &[Spec] = &[
         "path",
         Text,
         None,
-        "The program corosync-cmapctl, if another one than the built-in is to be used",
+        "Path of a corosync-cmapctl program to use instead of the built-in one",
     ),
     spec(
         "key_value",
@@ -136,12 +136,12 @@ const SPECS: &[Spec] = &[
         "id|hash",
         Choice(&["id", "hash"]),
         Some("id"),
-        "What keys consist of: the node's place in corosync.conf, which changes when a node before it is \
+        "Source of the keys: the node's position in corosync.conf, which changes when an earlier node is \
          removed, or a hash of its name",
     ),
     spec("sg_persist_path", None, "sg_persist-path", "path", Text, None, "Ignored"),
     spec("sg_turs_path", None, "sg_turs-path", "path", Text, None, "Ignored"),
-    spec("vgs_path", None, "vgs-path", "path", Text, Some("/sbin/vgs"), "LVM's program vgs"),
+    spec("vgs_path", None, "vgs-path", "path", Text, Some("/sbin/vgs"), "Path of LVM's vgs program"),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,7 +191,7 @@ impl Options {
             "metadata" => Action::Metadata,
             "validate-all" => Action::ValidateAll,
             "manpage" => Action::Help,
-            "reboot" => return Err("a node cannot be rebooted this way: use off".to_owned()),
+            "reboot" => return Err("this agent cannot reboot a node: use off".to_owned()),
             other => return Err(format!("unknown action \"{other}\"")),
         };
         let key = match text("key") {

@@ -102,7 +102,7 @@ impl Server {
             Request::Kill(node, reason) => {
                 let is_member = self.view.members.contains(&NodeId(node));
                 if is_member {
-                    warn!("process {} ends the daemon of node {node}: {reason}", client.peer.pid);
+                    warn!("process {} is terminating the daemon on node {node}: {reason}", client.peer.pid);
                     self.groups.end(NodeId(node), reason);
                 }
                 response(if is_member { Ok(()) } else { Err(CS::NotExist) })
@@ -245,11 +245,11 @@ impl Server {
         };
         self.answer_late(question.asker, &response(if may { Ok(()) } else { Err(CS::Busy) }));
         if self.clients.get(&question.asker).is_none_or(|client| client.has_ended) {
-            return info!("the daemon does not end: the program that asked for it has gone");
+            return info!("shutdown cancelled: the requesting client disconnected");
         }
         match may {
             true => (self.orders)(Order::Shutdown),
-            false => info!("the daemon does not end: a program that was asked objects"),
+            false => info!("shutdown cancelled: a client vetoed it"),
         }
     }
 }

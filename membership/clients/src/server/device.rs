@@ -18,16 +18,16 @@ fn refuse(name: &str, refusal: Refusal) -> CS {
         Refusal::OtherName => return CS::InvalidParam,
         Refusal::OtherRing => return CS::MessageError,
         Refusal::NoDevice => (
-            "corosync.conf has no section quorum.device. Add one with 'external: yes'",
+            "corosync.conf has no quorum.device section. Add one with 'external: yes'",
             CS::NotSupported,
         ),
         // Corosync returns the same error for a second device.
         Refusal::NotExternal => (
-            "this daemon connects to the witness itself. Stop and disable corosync-qdevice, or leave \
-             the witness to it with 'systole quorum device update external=yes'",
+            "this daemon connects to the witness itself. Stop and disable corosync-qdevice, or let it \
+             manage the connection with 'systole quorum device update external=yes'",
             CS::Exist,
         ),
-        Refusal::Taken => ("another program has done that. Stop one of them", CS::Exist),
+        Refusal::Taken => ("another program is already registered. Stop one of them", CS::Exist),
     };
     warn!("the quorum device '{name}' cannot be registered: {why}");
     error
@@ -43,7 +43,7 @@ impl Server {
             sync_timeout: device.sync_timeout,
         });
         if let Some(connection) = self.device.configure(settings) {
-            let why = "it is the quorum device, whose settings have changed: start it again";
+            let why = "the client is the quorum device, and its settings have changed: restart it";
             self.give_up(ClientId(connection), why);
         }
     }

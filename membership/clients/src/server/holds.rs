@@ -55,8 +55,8 @@ impl Server {
                     return true;
                 }
                 warn!(
-                    "process {} ({}) has not read within {} s that its process groups have lost a node, \
-                     and is told about quorum anyway: check whether it hangs",
+                    "process {} ({}) did not read the node loss event of its process groups within {} s; \
+                     sending the quorum notification anyway: check whether the process is hung",
                     tracker.peer.pid,
                     tracker.name,
                     HOLD_MAX.as_secs()

@@ -13,152 +13,152 @@ const PRIORITIES: Kind =
 const IP_VERSIONS: Kind = Kind::Word(&["ipv4", "ipv6", "ipv4-6", "ipv6-4"]);
 
 /// Reasons why keys are ignored.
-const OWN_WATCH: &str = "nodes are watched by heartbeats, which adapt to the network";
-const OWN_PACE: &str = "the ring adapts to its members";
-const OWN_LINKS: &str = "links are watched by heartbeats, which adapt to the network";
-const FIXED_CRYPTO: &str = "the daemon has its own encryption";
-const ONE_THREAD: &str = "the ring has one thread";
-const OWN_PMTUD: &str = "the largest packet of each link is measured all the time, up to `netmtu`";
+const OWN_WATCH: &str = "nodes are monitored with heartbeats that adapt to the network";
+const OWN_PACE: &str = "the ring's timing adapts to its members";
+const OWN_LINKS: &str = "links are monitored with heartbeats that adapt to the network";
+const FIXED_CRYPTO: &str = "the daemon uses its built-in encryption";
+const ONE_THREAD: &str = "the ring is single-threaded";
+const OWN_PMTUD: &str = "the path MTU of each link is measured continuously, up to `netmtu`";
 const NO_COMPRESSION: &str = "messages are not compressed";
-const NO_MULTICAST: &str = "messages are sent to one node at a time";
-const NO_PLACES: &str = "messages say what happened, not where in the program";
-const SAME_PLACES: &str = "all parts log to the places in `logging`";
+const NO_MULTICAST: &str = "messages are sent by unicast";
+const NO_PLACES: &str = "log messages do not include source locations";
+const SAME_PLACES: &str = "all subsystems log to the destinations set in `logging`";
 
 /// The table of keys. Limits and meanings: corosync.conf(5), votequorum(5).
 pub const KEYS: &[Key] = &[
-    key("totem", "version", Kind::Number(2, 2), "2").about("The version of the format"),
+    key("totem", "version", Kind::Number(2, 2), "2").about("Version of the file format"),
     key("totem", "config_version", Kind::Long, "0")
-        .about("The version of this file, which keeps nodes with an older one out")
-        .idle("a node with an outdated file gets the current one from the other members")
+        .about("Version of this configuration, used to exclude nodes with an older one")
+        .idle("a node with an outdated file receives the current one from the other members")
         .harmless(),
     key("totem", "cluster_uuid", Kind::Text, "")
         .about("Distinguishes clusters with the same name")
-        .idle("it is for pcs")
+        .idle("only pcs uses it")
         .harmless(),
     key("totem", "cluster_name", Kind::Text, "").about("Name of the cluster"),
     key("totem", "transport", Kind::Word(&["knet", "udpu", "udp"]), "knet")
-        .about("How messages are sent; all of them are sent by UDP to one node at a time"),
+        .about("Transport protocol; every value uses UDP unicast"),
     key("totem", "ip_version", IP_VERSIONS, "")
-        .about("Which kind of address to use for nodes that are given by name"),
+        .about("IP version to use when resolving node host names"),
     key("totem", "link_mode", Kind::Word(&["passive", "active", "rr"]), "passive").about(
-        "With several links: the best carries the traffic (passive), all do (active), or \
-         they take turns (rr)",
+        "Use of multiple links: the best link only (passive), all links (active), or round-robin (rr)",
     ),
     key("totem", "rrp_mode", Kind::Word(&["none", "passive", "active"]), "")
-        .about("Older name of link_mode"),
+        .about("Legacy alias for link_mode"),
     key("totem", "crypto_cipher", CIPHERS, "aes256")
-        .about("`none` switches encryption off; it is AES-256 otherwise"),
+        .about("`none` disables encryption; any other value selects AES-256"),
     key("totem", "crypto_hash", HASHES, "sha256")
-        .about("`none`, together with crypto_cipher, switches encryption off"),
+        .about("`none`, together with crypto_cipher, disables encryption"),
     key("totem", "crypto_model", Kind::Text, "")
-        .about("The library for encryption")
+        .about("Cryptographic library")
         .idle(FIXED_CRYPTO),
-    key("totem", "secauth", Kind::Switch, "on").about("Older way to switch encryption off"),
+    key("totem", "secauth", Kind::Switch, "on").about("Legacy option for disabling encryption"),
     key("totem", "keyfile", Kind::Text, "/etc/corosync/authkey")
-        .about("The file with the cluster's key"),
+        .about("Path of the cluster's key file"),
     key("totem", "key", Kind::Text, "")
-        .about("The key itself: refused, as everybody may read this file"),
+        .about("Inline key; rejected because this file is world-readable"),
     key("totem", "token", Kind::Millis, "3000")
-        .about("How long a node may be silent before it is fenced"),
-    key("totem", "token_coefficient", ANY, "650").about("What each node above two adds to `token`"),
+        .about("Token timeout: how long a node may be unresponsive before it is fenced"),
+    key("totem", "token_coefficient", ANY, "650").about("Time added to `token` for each node beyond two"),
     key("totem", "token_retransmit", Kind::Millis, "8")
-        .about("After what time the token is sent again; twice that with 16 members, three times with 24, and so on"),
+        .about("Token retransmission timeout; doubled with 16 members, tripled with 24, and so on"),
     key("totem", "token_retransmits_before_loss_const", SOME, "4")
-        .about("How often the token is sent again")
+        .about("Number of token retransmissions")
         .idle(OWN_WATCH),
     key("totem", "token_warning", Kind::Number(0, 100), "75")
-        .about("At which share of `token` to warn")
+        .about("Warning threshold, as a percentage of `token`")
         .idle(OWN_WATCH),
     key("totem", "hold", Kind::Millis, "")
-        .about("How long the token rests while there is nothing to send"),
+        .about("Token hold time while the ring is idle"),
     key("totem", "join", Kind::Millis, "")
-        .about("How long to wait for the answers of other nodes while a ring is formed"),
+        .about("Timeout for responses from other nodes during ring formation"),
     key("totem", "send_join", ANY, "0")
-        .about("Random delay before a ring is formed")
+        .about("Random delay before ring formation")
         .idle(OWN_PACE),
     key("totem", "consensus", Kind::Millis, "")
-        .about("How long the nodes may take to agree on a ring"),
+        .about("Timeout for reaching consensus on a new ring"),
     key("totem", "merge", Kind::Millis, "200")
-        .about("How often to look for other partitions")
+        .about("Interval between checks for other partitions")
         .idle(OWN_PACE),
     key("totem", "downcheck", Kind::Millis, "1000")
-        .about("How often to check network interfaces")
+        .about("Interval between network interface checks")
         .idle(OWN_WATCH),
     key("totem", "fail_recv_const", SOME, "2500")
-        .about("How often nothing may be received before a ring is formed")
+        .about("Number of token rotations without a received message before a new ring is formed")
         .idle(OWN_WATCH),
     key("totem", "seqno_unchanged_const", SOME, "30")
-        .about("How often nothing may be sent before a ring is formed")
+        .about("Number of token rotations without a sent message before a new ring is formed")
         .idle(OWN_WATCH),
     key("totem", "miss_count_const", SOME, "5")
-        .about("How often a lost message is asked for again")
+        .about("Miss count for the retransmission of a lost message")
         .idle(OWN_PACE),
     key("totem", "heartbeat_failures_allowed", ANY, "0")
-        .about("How many heartbeats may be missing")
+        .about("Number of missed heartbeats to tolerate")
         .idle(OWN_WATCH),
     key("totem", "max_network_delay", ANY, "50")
-        .about("The delay of the network that heartbeats allow for")
+        .about("Network delay that heartbeats allow for")
         .idle(OWN_WATCH),
     key("totem", "window_size", SOME, "256")
-        .about("How many messages may be sent in one rotation of the token"),
+        .about("Maximum number of messages per token rotation"),
     key("totem", "max_messages", SOME, "").about(
-        "How many messages one node may send in one rotation of the token; half of the window \
-         if unset",
+        "Maximum number of messages that one node may send per token rotation; defaults to half the window \
+         size",
     ),
     key("totem", "netmtu", Kind::Number(576, 65_535), "1500").about(
-        "The largest packet to send; smaller ones are sent where the network takes no larger ones",
+        "Maximum packet size; smaller packets are sent if the path MTU is lower",
     ),
     key("totem", "detection", Kind::Word(&["default", "fast"]), "default")
-        .about("`fast` has a silent node fenced at once, unless `token` is given"),
-    key("totem", "heartbeat_interval", Kind::Millis, "50").about("The time between two heartbeats; by default it grows from the 33rd node on, to 100 ms at 64"),
+        .about("`fast` fences an unresponsive node immediately, unless `token` is set"),
+    key("totem", "heartbeat_interval", Kind::Millis, "50").about("Heartbeat interval; the default \
+        increases above 32 nodes, to 100 ms at 64 nodes"),
     key("totem", "heartbeat_suspect", Kind::Millis, "250")
-        .about("The shortest silence after which a node is suspected"),
+        .about("Minimum time without heartbeats before a node is suspected"),
     key("totem", "heartbeat_suspect_max", Kind::Millis, "1000")
-        .about("The longest silence that may be tolerated on a slow network"),
+        .about("Maximum time without heartbeats that is tolerated on a slow network"),
     key("totem", "heartbeat_confirm", Kind::Millis, "100").about(
-        "How long a suspected node has to answer; 25 ms more for each node from the 33rd on. Unless this is \
-         given, it has the rest of the token timeout while a process group has members on several nodes",
+        "Response timeout for a suspected node, plus 25 ms for each node above 32. If unset, the rest of \
+         the token timeout applies while a process group spans several nodes",
     ),
-    key("totem", "threads", ANY, "0").about("Threads for encryption").idle(ONE_THREAD),
+    key("totem", "threads", ANY, "0").about("Number of encryption threads").idle(ONE_THREAD),
     key("totem", "vsftype", Kind::Text, "")
-        .about("A filter for the membership")
-        .idle("it belongs to older versions"),
+        .about("Virtual synchrony filter type")
+        .idle("the option is obsolete"),
     key("totem", "nodeid", ANY, "")
-        .about("The local node's number")
-        .idle("the number is taken from the list of nodes"),
+        .about("Id of the local node")
+        .idle("the id is taken from the node list"),
     key("totem", "clear_node_high_bit", Kind::Switch, "no")
-        .about("How to make numbers for nodes")
-        .idle("numbers are taken from the list of nodes")
+        .about("Whether to clear the high bit of generated node ids")
+        .idle("ids are taken from the node list")
         .harmless(),
     key("totem", "block_unlisted_ips", Kind::Switch, "yes")
         .about("Whether to ignore packets from unknown addresses")
-        .idle("packets are accepted by their key, not by their address"),
+        .idle("packets are authenticated by key, not by source address"),
     key("totem", "cancel_token_hold_on_retransmit", Kind::Switch, "no")
-        .about("Whether lost messages shorten the rest of the token")
+        .about("Whether retransmissions cancel the token hold")
         .idle(OWN_PACE),
     key("totem", "ip_dscp", Kind::Number(0, 63), "0")
-        .about("The class of the cluster's packets")
+        .about("DSCP value of the cluster's packets")
         .idle("packets are not marked"),
     key("totem", "knet_pmtud_interval", ANY, "30")
-        .about("How often to look for the largest packet")
+        .about("Interval between path MTU discoveries")
         .idle(OWN_PMTUD),
-    key("totem", "knet_mtu", ANY, "0").about("The largest packet of a link").idle(OWN_PMTUD),
+    key("totem", "knet_mtu", ANY, "0").about("MTU of a link").idle(OWN_PMTUD),
     key("totem", "knet_compression_model", Kind::Text, "none")
-        .about("How to compress messages")
+        .about("Compression algorithm")
         .idle(NO_COMPRESSION),
     key("totem", "knet_compression_threshold", ANY, "100")
-        .about("From which size on to compress messages")
+        .about("Minimum message size for compression")
         .idle(NO_COMPRESSION),
     key("totem", "knet_compression_level", Kind::Text, "")
-        .about("How much to compress messages")
+        .about("Compression level")
         .idle(NO_COMPRESSION),
     key("totem.interface", "linknumber", Kind::Number(0, 7), "0")
-        .about("The link that the other keys of this section are about"),
-    key("totem.interface", "ringnumber", Kind::Number(0, 7), "0").about("Older name of linknumber"),
+        .about("Number of the link that this section configures"),
+    key("totem.interface", "ringnumber", Kind::Number(0, 7), "0").about("Legacy alias for linknumber"),
     key("totem.interface", "mcastport", Kind::Port, "5405").about("The UDP port"),
     key("totem.interface", "bindnetaddr", Kind::Text, "")
-        .about("The network of the link")
-        .idle("addresses are taken from the list of nodes"),
+        .about("Network address of the link")
+        .idle("addresses are taken from the node list"),
     key("totem.interface", "mcastaddr", Kind::Text, "")
         .about("The multicast address")
         .idle(NO_MULTICAST),
@@ -166,28 +166,29 @@ pub const KEYS: &[Key] = &[
         .about("Whether to use broadcasts")
         .idle(NO_MULTICAST),
     key("totem.interface", "ttl", Kind::Byte(255), "1")
-        .about("How many routers multicasts may pass")
+        .about("Time to live (TTL) of multicast packets")
         .idle(NO_MULTICAST),
     key("totem.interface", "knet_link_priority", Kind::Byte(255), "1")
-        .about("With `link_mode: passive`, the working link with the highest one is used"),
+        .about("Link priority; with `link_mode: passive`, the working link with the highest priority is \
+            used"),
     key("totem.interface", "knet_ping_interval", ANY, "")
-        .about("How often to check a link")
+        .about("Interval between link checks")
         .idle(OWN_LINKS),
     key("totem.interface", "knet_ping_timeout", ANY, "")
-        .about("How long a link may be silent")
+        .about("Timeout for link checks")
         .idle(OWN_LINKS),
     key("totem.interface", "knet_ping_precision", ANY, "2048")
-        .about("How much latencies are smoothed")
+        .about("Number of samples in the average link latency")
         .idle(OWN_LINKS),
     key("totem.interface", "knet_pong_count", ANY, "2")
-        .about("How many answers a link needs to be used again")
+        .about("Number of replies required before a link is used again")
         .idle(OWN_LINKS),
     key("totem.interface", "knet_transport", Kind::Text, "udp")
-        .about("The protocol of a link")
+        .about("Transport protocol of a link")
         .idle("all links use UDP"),
-    key("nodelist.node", "nodeid", SOME, "").about("The node's number"),
+    key("nodelist.node", "nodeid", SOME, "").about("The node's id"),
     key("nodelist.node", "name", Kind::Text, "").about("The node's name"),
-    key("nodelist.node", "quorum_votes", ANY, "1").about("How many votes the node has"),
+    key("nodelist.node", "quorum_votes", ANY, "1").about("Number of votes of the node"),
     key("nodelist.node", "votes_only", Kind::Switch, "no")
         .about("Whether the node only votes: it runs no resources, and is not fenced"),
     key("nodelist.node", "ring0_addr", Kind::Text, "")
@@ -209,131 +210,129 @@ pub const KEYS: &[Key] = &[
     key("quorum", "provider", Kind::Word(&["corosync_votequorum"]), "")
         .about("corosync_votequorum; without it, every partition has quorum"),
     key("quorum", "expected_votes", SOME, "")
-        .about("How many votes there are; their sum in the list of nodes if unset"),
+        .about("Expected number of votes; defaults to the sum of the votes in the node list"),
     key("quorum", "votes", ANY, "1")
-        .about("The votes of each node")
-        .idle("use `quorum_votes` in the list of nodes"),
-    key("quorum", "two_node", Kind::Flag, "0").about("Whether one of two nodes has quorum alone"),
+        .about("Number of votes of each node")
+        .idle("use `quorum_votes` in the node list"),
+    key("quorum", "two_node", Kind::Flag, "0").about("Whether a single node of a two-node cluster has \
+        quorum"),
     key("quorum", "wait_for_all", Kind::Flag, "").about(
-        "Whether a node waits after its start until it has seen all others; on with \
-         two_node",
+        "Whether a node waits at startup until it has seen all other nodes; enabled by two_node",
     ),
     key("quorum", "last_man_standing", Kind::Flag, "0")
-        .about("Whether the expected votes fall after nodes are lost"),
+        .about("Whether the expected votes are reduced after nodes are lost"),
     key("quorum", "last_man_standing_window", Kind::Millis, "10000")
-        .about("How long to wait before the expected votes fall"),
+        .about("Delay before the expected votes are reduced"),
     key("quorum", "auto_tie_breaker", Kind::Flag, "0")
-        .about("Whether one of two halves has quorum"),
+        .about("Whether one partition keeps quorum in an even split"),
     key("quorum", "auto_tie_breaker_node", Kind::Text, "lowest").about(
-        "Which half has quorum: that of the lowest or highest node, or of the first one \
-         of a list",
+        "Tie-breaker node, whose partition keeps quorum in an even split: lowest, highest, or the first id \
+         in a list",
     ),
     key("quorum", "allow_downscale", Kind::Flag, "0")
-        .about("Whether the votes of nodes that were shut down are not expected any longer"),
+        .about("Whether the expected votes are reduced when a node shuts down cleanly"),
     key("quorum", "expected_votes_tracking", Kind::Flag, "0")
-        .about("Whether a node remembers the highest number of expected votes over a restart")
+        .about("Whether a node persists the highest expected votes across restarts")
         .idle(
             "a restarted node expects `expected_votes` or, if unset, the votes of all listed nodes",
         ),
     key("quorum.device", "model", Kind::Word(&["net"]), "")
-        .about("net: a witness outside of the cluster"),
+        .about("Quorum device model; net is a witness outside the cluster"),
     key("quorum.device", "votes", SOME, "")
-        .about("The votes of the witness; chosen by its algorithm if unset"),
+        .about("Number of votes of the witness; the default depends on the algorithm"),
     key("quorum.device", "timeout", SOME_SECONDS, "10000")
-        .about("How long the witness may be silent"),
+        .about("Timeout for an unresponsive witness"),
     key("quorum.device", "sync_timeout", SOME_SECONDS, "30000")
-        .about("How long a change of the membership may wait for the witness"),
+        .about("Timeout for the witness during a membership change"),
     key("quorum.device", "master_wins", Kind::Flag, "0")
-        .about("Refused if it is on: members of one partition could disagree on its quorum"),
+        .about("Rejected if enabled, because members of one partition could disagree on quorum"),
     key("quorum.device", "external", Kind::Switch, "no")
         .about("Whether corosync-qdevice connects to the witness, instead of the daemon"),
-    key("quorum.device.net", "host", Kind::Text, "").about("The witness: a name or an address"),
+    key("quorum.device.net", "host", Kind::Text, "").about("Host name or address of the witness"),
     key("quorum.device.net", "port", Kind::Number(1, 65_535), "5403")
         .about("The port of the witness"),
     key("quorum.device.net", "tls", Kind::Word(&["on", "off", "required"]), "on")
         .about("Whether the connection is encrypted"),
     key("quorum.device.net", "algorithm", Kind::Word(&["ffsplit", "lms"]), "ffsplit").about(
-        "How the witness decides: for one of two halves (ffsplit), or for the last nodes \
-         that are left (lms)",
+        "Decision algorithm of the witness: even split (ffsplit) or last man standing (lms)",
     ),
     key("quorum.device.net", "tie_breaker", Kind::Text, "lowest").about(
-        "Which half gets the vote: that of the lowest or highest node, or of the one with \
-         this number",
+        "Tie-breaker node, whose partition gets the vote in an even split: lowest, highest or a node id",
     ),
     key("quorum.device.net", "connect_timeout", Kind::Number(1000, 120_000), "")
-        .about("How long connecting to the witness may take"),
+        .about("Timeout for connecting to the witness"),
     key("quorum.device.net", "force_ip_version", Kind::Word(&["0", "4", "6"]), "0")
-        .about("4 or 6 to use only addresses of that kind"),
+        .about("IP version to force, 4 or 6"),
     key("quorum.device.net", "keep_active_partition_tie_breaker", Kind::Switch, "on")
-        .about("Whether the half that had the vote keeps it"),
+        .about("Whether the partition that had the vote keeps it in a tie"),
     key("quorum.device.heuristics", "mode", Kind::Word(&["on", "sync", "off"]), "off").about(
-        "When to run the commands `exec_NAME`, which tell how well the node works: also \
-         regularly (on), or only when the membership changes (sync)",
+        "When to run the `exec_NAME` health checks: periodically and on membership changes (on), or only \
+         on membership changes (sync)",
     ),
     key("quorum.device.heuristics", "timeout", Kind::Number(1000, 120_000), "")
-        .about("How long the regular commands may take"),
+        .about("Timeout for the periodic checks"),
     key("quorum.device.heuristics", "sync_timeout", Kind::Number(1000, 120_000), "")
-        .about("How long the commands may take when the membership changes"),
+        .about("Timeout for the checks during a membership change"),
     key("quorum.device.heuristics", "interval", Kind::Number(1000, 3_600_000), "")
-        .about("The time between two regular runs"),
+        .about("Interval between periodic checks"),
     key("logging", "debug", Kind::Word(&["on", "off", "trace", "yes", "no"]), "off")
-        .about("Whether to log details as well, `trace` for even more"),
-    key("logging", "to_stderr", Kind::Switch, "yes").about("Whether to log to the standard error"),
+        .about("Whether to log debug messages; `trace` adds more detail"),
+    key("logging", "to_stderr", Kind::Switch, "yes").about("Whether to log to standard error"),
     key("logging", "to_syslog", Kind::Switch, "yes").about("Whether to log to the system log"),
     key("logging", "to_logfile", Kind::Switch, "no").about("Whether to log to the file `logfile`"),
-    key("logging", "logfile", Kind::Text, "").about("The file for `to_logfile`"),
+    key("logging", "logfile", Kind::Text, "").about("Path of the log file for `to_logfile`"),
     key("logging", "logfile_priority", PRIORITIES, "info")
-        .about("The least important messages for the file"),
+        .about("Minimum severity for the log file"),
     key("logging", "syslog_priority", PRIORITIES, "info")
-        .about("The least important messages for the system log"),
+        .about("Minimum severity for the system log"),
     key("logging", "syslog_facility", Kind::Text, "daemon")
-        .about("The facility of messages in the system log"),
+        .about("Syslog facility for log messages"),
     key("logging", "timestamp", Kind::Word(&["on", "off", "hires", "yes", "no"]), "hires")
-        .about("Whether lines have the time: `on` for seconds, `hires` for milliseconds"),
+        .about("Timestamps in log lines: `on` for seconds, `hires` for milliseconds"),
     key("logging", "fileline", Kind::Switch, "off")
-        .about("Whether to log places in the program")
+        .about("Whether to log source locations")
         .idle(NO_PLACES),
     key("logging", "function_name", Kind::Switch, "off")
-        .about("Whether to log places in the program")
+        .about("Whether to log source locations")
         .idle(NO_PLACES),
     key("logging", "tags", Kind::Text, "")
-        .about("Which internal events to log")
+        .about("Internal events to log")
         .idle("use `debug`"),
     key("logging", "blackbox", Kind::Switch, "on")
-        .about("Whether to keep the last messages for a crash")
-        .idle("the history of the cluster is kept instead: see 'systole history'"),
+        .about("Whether to retain recent messages for crash analysis")
+        .idle("the cluster history is recorded instead: see 'systole history'"),
     key("logging.logger_subsys", "subsys", Kind::Text, "")
-        .about("The part of the program that the other keys of this section are about"),
+        .about("Name of the subsystem that this section configures"),
     key("logging.logger_subsys", "debug", Kind::Word(&["on", "off", "trace", "yes", "no"]), "off")
-        .about("Whether to log details of this part as well"),
+        .about("Whether to log debug messages for this subsystem"),
     key("logging.logger_subsys", "to_stderr", Kind::Switch, "yes")
-        .about("Where to log messages of this part")
+        .about("Log destination for this subsystem")
         .idle(SAME_PLACES),
     key("logging.logger_subsys", "to_syslog", Kind::Switch, "yes")
-        .about("Where to log messages of this part")
+        .about("Log destination for this subsystem")
         .idle(SAME_PLACES),
     key("logging.logger_subsys", "to_logfile", Kind::Switch, "no")
-        .about("Where to log messages of this part")
+        .about("Log destination for this subsystem")
         .idle(SAME_PLACES),
     key("logging.logger_subsys", "logfile", Kind::Text, "")
-        .about("Where to log messages of this part")
+        .about("Log destination for this subsystem")
         .idle(SAME_PLACES),
     key("logging.logger_subsys", "logfile_priority", PRIORITIES, "info")
-        .about("The least important messages of this part for the file"),
+        .about("Minimum severity of this subsystem's messages for the log file"),
     key("logging.logger_subsys", "syslog_priority", PRIORITIES, "info")
-        .about("The least important messages of this part for the system log"),
+        .about("Minimum severity of this subsystem's messages for the system log"),
     key("logging.logger_subsys", "syslog_facility", Kind::Text, "daemon")
-        .about("The facility of this part")
+        .about("Syslog facility for this subsystem")
         .idle(SAME_PLACES),
     key("logging.logger_subsys", "tags", Kind::Text, "")
-        .about("Which internal events to log")
+        .about("Internal events to log")
         .idle("use `debug`"),
     key("system", "sched_rr", Kind::Switch, "yes").about("Whether the ring has real-time priority"),
     key("system", "priority", Kind::Text, "")
         .about("Without `sched_rr`: the nice value, `max` or `min`"),
     key("system", "qb_ipc_type", Kind::Text, "native")
-        .about("How programs reach the daemon")
-        .idle("programs reach the daemon by its socket"),
+        .about("IPC mechanism for clients")
+        .idle("clients connect through the daemon's socket"),
     key("system", "move_to_root_cgroup", Kind::Text, "auto")
         .about("Whether to leave the service's control group")
         .idle("the unit allows real-time priority"),
@@ -342,12 +341,12 @@ pub const KEYS: &[Key] = &[
         .idle("there are no such buffers")
         .harmless(),
     key("system", "state_dir", Kind::Text, "")
-        .about("The folder for state")
+        .about("The state directory")
         .idle("use --state-dir of 'systole daemon'"),
     key("resources", "watchdog_device", Kind::Text, "off")
-        .about("The watchdog of this host, unless SBD_WATCHDOG_DEV names one"),
+        .about("Watchdog device of this host, unless SBD_WATCHDOG_DEV is set"),
     key("resources", "watchdog_timeout", Kind::Number(0, u32::MAX), "5")
-        .about("After how many seconds the watchdog in watchdog_device restarts the host"),
+        .about("Timeout in seconds after which watchdog_device resets the host"),
     key("uidgid", "uid", Kind::Text, "")
         .about("A user whose programs may use Corosync's libraries"),
     key("uidgid", "gid", Kind::Text, "")

@@ -205,7 +205,7 @@ impl Totem {
     /// operation.
     pub(crate) fn install(&mut self) {
         let Some(forming) = self.forming.take() else { return };
-        assert!(forming.came.contains(&self.me), "we always come along with ourselves");
+        assert!(forming.came.contains(&self.me), "the local node is always a transitional member");
         let old_version = self.versions.highest;
         self.versions = self.common_versions(&forming.infos);
         self.sealer.announce(self.versions);

@@ -36,8 +36,8 @@ impl Totem {
     /// If the local node is not among the nodes, or there are more than 256 nodes.
     pub(crate) fn configure(&mut self, new: Configuration) {
         let Configuration { nodes, timing, window, visit, link_mode, link_priority, reform } = new;
-        assert!(nodes.iter().any(|n| n.node == self.me), "the local node is a node");
-        assert!(nodes.len() <= NODES_MAX, "more nodes than a frame can name");
+        assert!(nodes.iter().any(|n| n.node == self.me), "the local node is in the node list");
+        assert!(nodes.len() <= NODES_MAX, "too many nodes for a frame");
         let configured: BTreeSet<NodeId> = nodes.iter().map(|n| n.node).collect();
         self.peers.retain(|id, _| configured.contains(id));
         for node in nodes.iter().filter(|n| n.node != self.me) {

@@ -35,7 +35,7 @@ impl Driver {
                     self.saver.save(self.saved);
                 }
                 Effect::Refused { .. } => tracing::error!(
-                    "a message was refused by the ring, although there was room for it"
+                    "the ring rejected a message although its queue was not full"
                 ),
                 Effect::Gathering(reason) => {
                     tracing::info!(?reason, "forming a ring");
@@ -51,27 +51,25 @@ impl Driver {
                 Effect::Diverged { with, seq } => tracing::error!(
                     %with,
                     seq,
-                    "another node has a different message under the same number; leaving its ring, \
-                     so that the replicas are compared; please report this"
+                    "another node has a different message with the same sequence number; leaving the ring \
+                     to force a comparison of the replicas; please report this"
                 ),
                 Effect::IncarnationFell { node, from, to } => tracing::warn!(
                     %node,
                     %from,
                     %to,
-                    "the node has restarted with an incarnation that is not larger than the \
-                     previous one: its state folder was lost and its clock set back, or it runs \
-                     twice"
+                    "the node restarted with an incarnation that is not greater than the previous one: its \
+                     state directory was lost and its clock was set back, or two instances are running"
                 ),
                 Effect::Incompatible { node, theirs, ours } => {
                     let name = self.config.node_name(node).unwrap_or("?");
                     let who = match self.ring.seq {
-                        0 => "this node stays out of the cluster",
-                        _ => "the node stays out of the cluster",
+                        0 => "this node cannot join the cluster",
+                        _ => "that node cannot join the cluster",
                     };
                     tracing::error!(
-                        "node {name} can use {theirs} of the protocol between nodes, this \
-                         node {ours}: {who} until both have the same release, or two consecutive \
-                         ones"
+                        "node {name} supports {theirs} of the cluster protocol, but this node supports \
+                         {ours}: {who} until both run the same release or consecutive releases"
                     );
                 }
                 Effect::Outage { node, link, failed } => {
@@ -80,8 +78,8 @@ impl Driver {
                 Effect::Ended(node) => (self.sink)(Event::Ended(node)),
                 Effect::RingNumberRefused { from, ring_seq } => {
                     let text = format!(
-                        "node {from} sent the implausible ring number {ring_seq}; if encryption \
-                         is switched off, somebody on the network may have forged it"
+                        "node {from} sent the implausible ring sequence number {ring_seq}; if encryption \
+                         is disabled, it may have been forged"
                     );
                     self.rejected(0, &text);
                 }
@@ -95,7 +93,7 @@ impl Driver {
         *(if up { ups } else { downs }) += 1;
         let name = self.config.node_name(node).unwrap_or("?");
         if up {
-            tracing::info!("link {link} to node {name} works");
+            tracing::info!("link {link} to node {name} is up");
             return;
         }
         let status = self.machine.status();
@@ -103,11 +101,11 @@ impl Driver {
         let rest = peer.and_then(|p| p.links.iter().find(|l| l.up));
         match rest {
             Some(other) => tracing::warn!(
-                "link {link} to node {name} has failed; link {} carries everything: check the \
-                 cable, the switch and the address of link {link}",
+                "link {link} to node {name} is down; link {} carries all traffic: check the cable, the \
+                 switch and the address of link {link}",
                 other.link
             ),
-            None => tracing::warn!("link {link} to node {name} has failed, and no other one works"),
+            None => tracing::warn!("link {link} to node {name} is down, and no other link is up"),
         }
     }
 
@@ -142,12 +140,12 @@ impl Driver {
             Some(FOR_CONFIGURATION) => {
                 let Ok(message) = postcard::from_bytes::<agreement::Message>(&delivered.bytes)
                 else {
-                    return tracing::error!(sender = %delivered.sender, "an unreadable proposal");
+                    return tracing::error!(sender = %delivered.sender, "received a malformed proposal");
                 };
                 self.agreement.delivered(realtime::now(), delivered.sender, message);
                 self.agree();
             }
-            _ => tracing::error!(sender = %delivered.sender, "a message of an unknown kind"),
+            _ => tracing::error!(sender = %delivered.sender, "received a message of an unknown type"),
         }
         self.pass();
     }
@@ -182,12 +180,12 @@ impl Driver {
             if self.new_sockets.is_some() {
                 tracing::info!(
                     id,
-                    "the configuration changed while the ring was formed: forming it again"
+                    "the configuration changed during ring formation: forming a new ring"
                 );
                 self.agreed_before = true;
                 self.views.hold();
             } else if self.views.is_waiting() {
-                tracing::info!(id, "the quorum device has to decide about the view");
+                tracing::info!(id, "waiting for the quorum device's decision on the view");
             }
         }
         self.pass();

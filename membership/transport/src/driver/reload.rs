@@ -86,8 +86,8 @@ impl NewFile {
         if let Err(error) = std::fs::rename(&self.new, &self.replaces) {
             let file = self.replaces.display();
             tracing::error!(
-                "a new configuration is in force, but {file} cannot be replaced: {error}; copy the \
-                 file from another node before this daemon is restarted"
+                "a new configuration is in effect, but {file} cannot be replaced: {error}; copy the file \
+                 from another node before restarting this daemon"
             );
         }
     }
@@ -132,7 +132,7 @@ impl Reader {
         if let Some(running) = &self.key {
             let load = || keyfile::load_key(&keyfile::path_of(&config));
             let found = key.map_or_else(load, Ok).map_err(|e| e.to_string())?;
-            settings.insert("the fingerprint of the key".to_owned(), found.fingerprint());
+            settings.insert("the key fingerprint".to_owned(), found.fingerprint());
             if found != *running {
                 changes.push(Change::Key);
                 new_key = Some(found);
@@ -151,7 +151,7 @@ impl Reader {
         if let Some((name, here, there)) = differences(&read.settings, &proposal.settings).first() {
             let value = |v: &Option<String>| v.clone().unwrap_or_else(|| "not set".to_owned());
             return Err(format!(
-                "its {} differs: {name} is {} there and {} on the node that was asked",
+                "its {} differs: {name} is {} there and {} on the requesting node",
                 self.file.display(),
                 value(here),
                 value(there)
@@ -187,8 +187,8 @@ impl Reader {
         match pending.first() {
             None => Ok(()),
             Some((name, ..)) => Err(format!(
-                "its {} has changes that are not in force, such as {name}; load them with `systole \
-                 cluster reload`, or undo them",
+                "its {} has unapplied changes, such as {name}; load them with `systole cluster reload`, or \
+                 undo them",
                 self.file.display()
             )),
         }
@@ -209,7 +209,7 @@ fn apart(work: impl FnOnce() + Send + 'static) {
 
 impl Driver {
     fn reader(&self) -> Result<Reader, String> {
-        let file = self.config_file.clone().ok_or("this daemon was not started from a file")?;
+        let file = self.config_file.clone().ok_or("this daemon was not started from a configuration file")?;
         let place = |s: &LinkSocket| Some((s.link, *self.places.get(&(self.me, s.link))?));
         let bound = self.sockets.iter().filter_map(place).collect();
         let (running, key) = (self.config.clone(), self.key.clone());
@@ -246,7 +246,7 @@ impl Driver {
         self.reading = true;
         self.read_apart(move || {
             let read = || {
-                let no_key = "encryption is switched off, so there is no key to replace";
+                let no_key = "encryption is disabled, so there is no key to replace";
                 let key = match request.new_key {
                     true if reader.key.is_none() => return Err(no_key.to_owned()),
                     true => Some(Key::generate().map_err(|e| e.to_string())?),
@@ -322,8 +322,8 @@ impl Driver {
         if verdict.outdated {
             tracing::warn!(
                 by = %verdict.reference,
-                "this node's corosync.conf counts votes in another way than the one in force: the node \
-                 has no quorum until it has got the file of another member"
+                "the quorum settings in this node's corosync.conf differ from the active ones: the node \
+                 has no quorum until it receives the file from another member"
             );
         }
         let valid = verdict.valid;
@@ -382,7 +382,7 @@ impl Driver {
         });
         let (before, after) = (self.config.votes_only(), read.config.votes_only());
         let demoted = after.difference(&before).filter(|node| self.config.node(**node).is_some());
-        let demoted = demoted.map(|node| (*node, "have it vote only"));
+        let demoted = demoted.map(|node| (*node, "make it vote-only"));
         for (node, what) in removed.chain(demoted) {
             let name = self.config.node_name(node).unwrap_or("?");
             if self.views.view().members.contains(&node) {
@@ -407,12 +407,13 @@ impl Driver {
             match effect {
                 Effect::Send(message) => {
                     let mut bytes = postcard::to_stdvec(&message)
-                        .expect("texts and numbers can always be encoded");
+                        .expect("strings and numbers are always serializable");
                     bytes.push(FOR_CONFIGURATION);
                     self.own.push_back(bytes);
                 }
                 Effect::Check(number, _) if self.checking => {
-                    let text = "an earlier check of its files has not ended; check its disk";
+                    let text = "a previous check of the configuration files is still running; check the \
+                        node's disk";
                     self.agreement.checked(number, Some(text.to_owned()));
                 }
                 Effect::Check(number, proposal) => {

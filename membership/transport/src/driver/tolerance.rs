@@ -31,7 +31,7 @@ pub(super) fn tolerated(
     let device = config.quorum.device.as_ref().filter(|device| !device.is_external);
     let of_device = device.map(|device| SilenceLimit {
         time: (device.heartbeat() / 2).saturating_sub(FORMING),
-        remedy: "raise quorum.device.timeout in corosync.conf",
+        remedy: "increase quorum.device.timeout in corosync.conf",
     });
     match limit.into_iter().chain(of_device).min_by_key(|limit| limit.time) {
         Some(limit) if limit.time < wanted => (limit.time, Some(limit.remedy)),
@@ -52,21 +52,21 @@ impl Driver {
     }
 
     pub(super) fn log_tolerance(&self) {
-        const WHY: &str = "a process group has members on several nodes";
+        const WHY: &str = "a process group spans several nodes";
         let (time, remedy) = tolerated(&self.config, self.silence_limit);
         match (self.tolerates_pauses, time.as_millis(), remedy) {
             (_, 0, None) => {}
             (true, ms, None) => tracing::info!(
-                "{WHY}: a silent node stays a member for {ms} ms, so that these programs do not \
-                 lose it because of a pause"
+                "{WHY}: an unresponsive node remains a member for {ms} ms, so that a pause does not evict \
+                 it from the group"
             ),
             (true, ms, Some(remedy)) => tracing::warn!(
-                "{WHY}: a silent node stays a member for {ms} ms; for the whole token timeout to be \
-                 safe, {remedy}"
+                "{WHY}: an unresponsive node remains a member for {ms} ms; to tolerate pauses of the full \
+                 token timeout, {remedy}"
             ),
             (false, ..) => tracing::info!(
-                "no process group has members on several nodes any more: a silent node is left out \
-                 as soon as it is noticed"
+                "no process group spans several nodes any more: an unresponsive node is evicted as soon as \
+                 it is detected"
             ),
         }
     }

@@ -89,7 +89,7 @@ impl Runtime for Socket {
         let state = &json["State"];
         let (200, Some(running)) = (answer.status, state["Running"].as_bool()) else {
             let reason = format!(
-                "The runtime does not report the state of {name}: HTTP status {}",
+                "The runtime did not report the state of {name}: HTTP status {}",
                 answer.status
             );
             return Err(Failure::generic(reason));

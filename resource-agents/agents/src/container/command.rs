@@ -125,7 +125,7 @@ impl Command {
         if !(error.contains("container storage") && error.contains("already in use")) {
             return Err(Failure::generic(format!("{} run failed: {error}", self.name())));
         }
-        eprintln!("removing a leftover of {} from the container storage", config.name);
+        eprintln!("removing leftover container {} from the container storage", config.name);
         self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
         self.call_successfully(&arguments).map(|_| ())
     }
@@ -143,7 +143,7 @@ impl Command {
             return Ok(Ok(()));
         }
         let code = output.status.code().map_or("a signal".to_owned(), |code| code.to_string());
-        Ok(Err(format!("monitor_cmd ended with {code}: {}", error_line(&output))))
+        Ok(Err(format!("monitor_cmd exited with {code}: {}", error_line(&output))))
     }
 }
 
@@ -176,7 +176,7 @@ impl Runtime for Command {
             ["true", _, _, pid] => Ok(State::Running { pid: pid.parse().ok() }),
             ["false", status, code, _] => Ok(State::not_running(status, code.parse().unwrap_or(0))),
             _ => Err(Failure::generic(format!(
-                "{} inspect does not report the state of {name}: {}",
+                "{} inspect did not report the state of {name}: {}",
                 self.name(),
                 error_line(&output)
             ))),

@@ -77,7 +77,7 @@ impl Config {
         let prefix_len = match context.parameter("cidr_netmask") {
             None => None,
             Some(text) => Some(place::prefix_len(text, ip).ok_or_else(|| {
-                configured(format!("cidr_netmask={text} does not fit the address {ip}"))
+                configured(format!("cidr_netmask={text} is not valid for the address {ip}"))
             })?),
         };
         let nic_label = nic_and_label(context).1;

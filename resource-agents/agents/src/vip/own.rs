@@ -20,7 +20,7 @@ use crate::ocf::Context;
 const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 /// Total timeout for resolving the names in `corosync.conf`.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
-const REMEDY: &str = "a virtual address has to be an unused one";
+const REMEDY: &str = "a virtual address must be an unused address";
 
 /// A marker file showing that the cluster manages this address on this host.
 pub(super) struct Record(PathBuf);
@@ -169,7 +169,7 @@ fn evidence(
     if wanted.nic.is_some() {
         // With an interface given, the agent also adds addresses of a network that is new there.
         let is_only = others.next().is_none() && link.kind != LinkKind::Loopback;
-        return is_only.then_some("its only one");
+        return is_only.then_some("the interface's only address");
     }
     // Without an interface, the agent needs another address or a route to the network.
     let by_address = others.any(|other| same_network(other.ip, ip, other.prefix_len));
@@ -180,7 +180,7 @@ fn evidence(
         let contains = |to| route.prefix_len > 0 && same_network(to, ip, route.prefix_len);
         !is_own && is_direct && route.destination.is_some_and(contains)
     };
-    (!by_address && !routes().iter().any(leads_there)).then_some("its only one in that network")
+    (!by_address && !routes().iter().any(leads_there)).then_some("the node's only address in that network")
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl Watcher {
         thread::Builder::new().name("systole-links".to_owned()).spawn(move || {
             loop {
                 if let Err(error) = changes.wait() {
-                    return warn(&format!("changes of interfaces are noticed late: {error}"));
+                    return warn(&format!("detection of interface changes will be delayed: {error}"));
                 }
                 if !events.tell(|inbox| inbox.network_changed = true) {
                     return;

@@ -130,7 +130,7 @@ impl Watched {
             None if self.config.gateway == Gateway::Unchecked => None,
             None => Some(format!("{name} has no route to a gateway")),
             Some(target) => (missed(&target) >= MISSED_MAX)
-                .then(|| format!("the gateway {} does not answer on {name}", target.ip)),
+                .then(|| format!("the gateway {} is not responding on {name}", target.ip)),
         }
     }
 
