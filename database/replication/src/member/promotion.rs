@@ -179,7 +179,7 @@ impl Member {
             (&view.local.server, &self.written)
         else {
             return match view.local.server {
-                Server::Down => self.fail(format!("the server has ended: {}", self.starts.reason)),
+                Server::Down => self.fail(format!("the server exited: {}", self.starts.reason)),
                 _ => Next::Wait("the promotion waits for the server".to_owned()),
             };
         };

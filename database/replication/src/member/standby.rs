@@ -73,7 +73,7 @@ impl Member {
             return Next::Wait("the server is stopping".to_owned());
         }
         let Some(Shared { record, reports }) = shared else {
-            return Next::Wait("the cluster's daemon does not answer".to_owned());
+            return Next::Wait("the cluster daemon is not responding".to_owned());
         };
         let primary = record.as_ref().and_then(|record| election::running_primary(record, reports));
         let is_newer = |own: &&Record| {

@@ -32,7 +32,7 @@ fn supervisor(context: &Context) -> Result<Option<Family>, Failure> {
 
 fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
     control::ask(&control::path(context), order, ANSWER_TIME.min(context.timeout() / 2))
-        .map_err(|error| Failure::generic(format!("The supervisor does not answer: {error}")))
+        .map_err(|error| Failure::generic(format!("The supervisor is not responding: {error}")))
 }
 
 /// Sends a command and returns the status once it has settled or `time` has passed.
@@ -62,7 +62,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let meta = |name: &str| context.variable(&format!("OCF_RESKEY_CRM_meta_{name}"));
     if meta("promoted_max").or(meta("master_max")) != Some("1") || context.node().is_none() {
         let reason =
-            "It must be in a promotable clone with promoted-max=1: see 'systole database create'";
+            "The resource must be in a promotable clone with promoted-max=1: see 'systole database create'";
         return Err(Failure::new(ExitCode::Configured, reason));
     }
     installed(&Config::of(context)?)?;
@@ -128,7 +128,7 @@ pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
         Status::Standby | Status::Starting => Ok(()),
         Status::Primary => Err(Failure::answer(ExitCode::Promoted)),
         Status::Changing => {
-            Err(Failure::new(ExitCode::FailedPromoted, "A change of its role has not ended"))
+            Err(Failure::new(ExitCode::FailedPromoted, "A role change has not finished"))
         }
         Status::Failed { reason, is_primary: true } => {
             Err(Failure::new(ExitCode::FailedPromoted, reason))
@@ -141,7 +141,7 @@ pub(super) fn promote(context: &Context) -> Result<(), Failure> {
     match settle(context, &Order::Promote, context.timeout())? {
         Status::Primary => Ok(()),
         Status::Failed { reason, .. } => Err(Failure::generic(format!("Not promoted: {reason}"))),
-        _ => Err(Failure::generic("The promotion has not ended")),
+        _ => Err(Failure::generic("The promotion has not finished")),
     }
 }
 
@@ -182,7 +182,7 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
         while let left @ [pid, ..] = &list()?[..] {
             if began.elapsed() >= context.timeout() {
                 return Err(Failure::generic(format!(
-                    "Process {pid} is still there after SIGKILL"
+                    "Process {pid} still exists after SIGKILL"
                 )));
             }
             left.iter().for_each(|pid| processes::signal(*pid, Signal::SIGKILL));

@@ -132,7 +132,7 @@ impl Cluster {
             Response::Attributes(all) => {
                 Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
             }
-            other => bail!("an unexpected answer: {other:?}"),
+            other => bail!("unexpected response: {other:?}"),
         }
     }
 
@@ -162,7 +162,7 @@ impl Cluster {
         let xml = match self.ask(&Request::Cib { operation, force: false }) {
             Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => return Ok(None),
             Ok(Response::Cib(Some(xml))) => Doc::parse(&xml)?,
-            other => bail!("an unexpected answer: {:?}", other?),
+            other => bail!("unexpected response: {:?}", other?),
         };
         let text = xml.root().attr("value").unwrap_or_default();
         let record = text.parse().map_err(|error: String| anyhow!(error));
@@ -176,7 +176,7 @@ impl Cluster {
         let (Response::Info(info), Response::Membership(ring)) =
             (self.ask(&Request::Info)?, self.ask(&Request::Membership)?)
         else {
-            bail!("an unexpected answer about the nodes");
+            bail!("unexpected response to the node query");
         };
         self.nodes = info.nodes.into_iter().map(|(_, name, _)| name).collect();
         let own = ring.members.into_iter().find(|(id, ..)| *id == ring.local);

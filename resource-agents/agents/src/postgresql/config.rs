@@ -46,7 +46,7 @@ impl Place {
             Failure::new(ExitCode::NotInstalled, reason)
         })?;
         if user.uid.is_root() {
-            return Err(invalid(format!("user={name} is root, as which PostgreSQL does not run")));
+            return Err(invalid(format!("user={name} is root, but PostgreSQL cannot run as root")));
         }
         let home = user.dir.join("systole").join(&id);
         Ok(Place { data: data.unwrap_or_else(|| home.join("data")), id, user, home })

@@ -88,7 +88,7 @@ impl Work {
             let aside = format!("{}.replaced-{}", data.display(), time_stamp());
             fs::rename(data, &aside).with_context(|| {
                 format!(
-                    "{} was not made by Systole, and cannot be moved aside: empty it",
+                    "{} was not created by Systole, and cannot be moved aside: empty it",
                     data.display()
                 )
             })?;

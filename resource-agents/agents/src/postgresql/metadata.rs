@@ -55,7 +55,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             "bin_dir",
             None,
             "Directory of PostgreSQL's programs",
-            "By default that of the data's version, or of the parameter version, or the newest.",
+            "By default, the directory for the data's major version, else for the parameter version, else \
+             for the newest version installed.",
         ),
         Parameter::new(
             "version",
@@ -153,16 +154,16 @@ pub(crate) const METADATA: Metadata = Metadata {
         text(
             "copy_command",
             None,
-            "Command that makes a standby's data",
-            "A shell runs it as the user in place of pg_basebackup. PGDATA is the empty directory to \
-             fill, and PGHOST, PGPORT, PGUSER and PGPASSFILE lead to the primary.",
+            "Command that creates a standby's data",
+            "Shell command that runs as the server's user in place of pg_basebackup. PGDATA is the empty \
+             directory to fill; PGHOST, PGPORT, PGUSER and PGPASSFILE identify the primary.",
         )
         .reloadable(),
         text(
             "initdb_options",
             Some("--encoding=UTF8 --locale=C.UTF-8"),
             "Options for initdb",
-            "Words that are separated by spaces. Checksums are always enabled.",
+            "Space-separated options. Checksums are always enabled.",
         )
         .reloadable(),
     ],

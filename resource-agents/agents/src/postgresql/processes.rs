@@ -45,7 +45,7 @@ pub(super) fn end_server(data: &Path, grace: Duration, timeout: Duration) -> any
     }
     while let Some(pid) = left.first() {
         if began.elapsed() >= timeout {
-            bail!("process {pid} of the server is still there after SIGKILL; its storage may hang");
+            bail!("server process {pid} still exists after SIGKILL; its storage may be hung");
         }
         if postmaster.is_none() || began.elapsed() >= grace {
             left.iter().for_each(|pid| signal(*pid, Signal::SIGKILL));

@@ -99,7 +99,7 @@ impl Postmaster {
                 Ok(status) if status.code().is_some() => {
                     last_error(&logs).unwrap_or(status.to_string())
                 }
-                Ok(status) => format!("the postmaster was ended by {status}"),
+                Ok(status) => format!("the postmaster was terminated by {status}"),
                 Err(error) => error.to_string(),
             });
         })?;

@@ -130,7 +130,7 @@ pub(super) fn write(config: &Config, version: u32, state: &Replication) -> anyho
     if !home.join("server.crt").exists() {
         let names = [config.place.id.clone()];
         let made = crm_certificate::make(&names, jiff::Timestamp::now().as_second());
-        let made = made.map_err(|_| anyhow!("cannot make a certificate"))?;
+        let made = made.map_err(|_| anyhow!("cannot create a certificate"))?;
         write_file(&home.join("server.key"), &crm_certificate::pem("PRIVATE KEY", &made.key))?;
         write_file(
             &home.join("server.crt"),

@@ -26,7 +26,7 @@ pub(super) enum Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::TimedOut => f.write_str("the server does not answer"),
+            Error::TimedOut => f.write_str("the server is not responding"),
             Error::Failed(reason) => f.write_str(reason),
         }
     }

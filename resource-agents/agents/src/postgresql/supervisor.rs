@@ -44,7 +44,7 @@ const NOTICE_TIME: Duration = Duration::from_secs(600);
 const ROOM_MIN: u64 = 64 << 20;
 /// Warn if free space is below both a tenth of the disk and this size.
 const ROOM_LOW: u64 = 5 << 30;
-const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is made a standby again";
+const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
 enum Event {
     Wake,
@@ -165,7 +165,7 @@ pub(super) fn run() -> anyhow::Result<()> {
     std::thread::Builder::new().spawn(move || {
         control::serve(&listener, |order| answer(order, &shown, &events, &watchdog))
     })?;
-    supervisor.journal.note("the instance starts");
+    supervisor.journal.note("instance starting");
     supervisor.apply_settings();
     supervisor.run(&inbox);
     Ok(())
@@ -190,7 +190,7 @@ fn answer(
         let events = events.clone();
         std::thread::spawn(move || events.send(Event::Order(order, number)).is_ok());
     }
-    let fault = watchdog.fault().or_else(|| is_stuck.then(|| "the supervisor hangs".to_owned()));
+    let fault = watchdog.fault().or_else(|| is_stuck.then(|| "the supervisor is hung".to_owned()));
     fault.map_or(status, |reason| Status::Failed { reason, is_primary })
 }
 
@@ -219,7 +219,7 @@ impl Supervisor {
             });
         }
         setup::withdraw(&self.config);
-        self.journal.note("the instance has stopped");
+        self.journal.note("instance stopped");
     }
 
     fn failed(&mut self, error: &anyhow::Error) {
@@ -237,7 +237,7 @@ impl Supervisor {
             Event::Order(order @ (Order::Promote | Order::Demote), number) => {
                 let role =
                     if matches!(order, Order::Promote) { Role::Primary } else { Role::Standby };
-                self.journal.note(&format!("the cluster gives it the role {role:?}"));
+                self.journal.note(&format!("the cluster assigned the role {role:?}"));
                 self.member.set_role(now, role);
                 self.taken = number;
             }
@@ -254,9 +254,9 @@ impl Supervisor {
             }
             Event::Order(Order::Stop, _) => self.is_stopping = true,
             Event::Written(result) => {
-                result.iter().for_each(|()| self.journal.note("the record is written"));
+                result.iter().for_each(|()| self.journal.note("record written"));
                 if let Err(error) = &result {
-                    self.journal.note(&format!("the record is not written: {error:#}"));
+                    self.journal.note(&format!("cannot write the record: {error:#}"));
                 }
                 self.cluster.forget();
                 self.member.write_ended(now, result.is_ok());
@@ -265,7 +265,7 @@ impl Supervisor {
                 let Some((job, _)) = self.job.take() else { return };
                 let result = result.map_err(|error| format!("{error:#}"));
                 self.journal.note(&format!(
-                    "{job:?} has ended: {}",
+                    "{job:?} finished: {}",
                     result.as_ref().map_or_else(|e| e.as_str(), |()| "done")
                 ));
                 if job != Job::Checkpoint {
@@ -277,8 +277,8 @@ impl Supervisor {
             Event::ServerEnded(reason) => {
                 let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
                 self.journal.note(&format!(
-                    "the server has ended: {}",
-                    if was_asked { "as asked" } else { &reason }
+                    "the server exited: {}",
+                    if was_asked { "as requested" } else { &reason }
                 ));
                 (self.sql, self.upstream) = (None, None);
                 self.watchdog.watch(None);
@@ -297,7 +297,7 @@ impl Supervisor {
             self.changed_at = Instant::now();
         }
         if let Some(request) = shared.as_ref().and_then(|_| self.cluster.take_request().ok()?) {
-            self.journal.note(&format!("an operator asks for: {}", request.name()));
+            self.journal.note(&format!("operator request: {}", request.name()));
             self.member.request(self.now(), request);
         }
         let local = self.observe();

@@ -95,7 +95,7 @@ impl Watchdog {
             watched = pid;
             let has_hung = timeouts >= OVERLOAD_FACTOR || (timeouts > 0 && switches(pid) == before);
             if has_hung && self.state().postmaster == Some(pid) {
-                journal.note("the server accepts no connection, and is killed");
+                journal.note("killing the server, which accepts no connections");
                 signal(pid, Signal::SIGKILL);
             }
         }
@@ -123,7 +123,7 @@ impl Watchdog {
             let mut state = self.state();
             state.writing_since = None;
             state.write_error =
-                written.err().filter(is_fault).map(|error| format!("the storage fails: {error}"));
+                written.err().filter(is_fault).map(|error| format!("storage failure: {error}"));
         }
     }
 }

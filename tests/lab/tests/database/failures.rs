@@ -17,7 +17,7 @@ fn a_killed_or_hung_postmaster_recovers_in_place() {
         let started = db.must_sql(&primary, "select pg_postmaster_start_time()");
         db.signal_postmaster(&primary, signal).unwrap();
         db.until("a new postmaster runs", || {
-            db.agent_log(&primary).matches("the server has ended").count()
+            db.agent_log(&primary).matches("the server exited").count()
                 > usize::from(signal == "STOP")
         });
         assert_eq!(db.wait_redundant(), primary);
@@ -216,7 +216,7 @@ fn a_primary_without_free_connections_stays() {
     db.until("no connection is free", || db.sql(&primary, "select 1").is_err());
     db.stays(Duration::from_secs(6), "it is the primary", || db.status()["primary"] == *primary);
     db.wait_for_writes();
-    assert!(!db.agent_log(&primary).contains("the server has ended"));
+    assert!(!db.agent_log(&primary).contains("the server exited"));
 }
 
 #[test]

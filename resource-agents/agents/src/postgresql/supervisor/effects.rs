@@ -46,7 +46,7 @@ impl Supervisor {
                 self.postmaster.iter_mut().for_each(Postmaster::stop);
             }
             Action::Follow(node) => {
-                self.journal.note(&format!("following {}", node.as_deref().unwrap_or("nobody")));
+                self.journal.note(&format!("following {}", node.as_deref().unwrap_or("no node")));
                 let slot = settings::slot(&self.node);
                 let conninfo =
                     |node: &String| settings::conninfo(&self.config, &report(node).details, &slot);
@@ -106,7 +106,7 @@ impl Supervisor {
         self.directory.update(|marker| (marker.is_primary, marker.is_tainted) = (true, false))?;
         self.directory.wal()?.skip_to(self.end.unwrap_or_default().timeline, timeline)?;
         self.replication.is_primary = true;
-        let sql = self.sql.as_ref().context("the server does not answer")?;
+        let sql = self.sql.as_ref().context("the server is not responding")?;
         sql.query("select pg_promote(false)", QUERY_TIME).context("cannot promote the server")?;
         Ok(())
     }
