@@ -80,13 +80,13 @@ mod tests {
         };
         let away = Away::new(story("n2"), &info);
         let since = format!("since {}", time(86_400_000));
-        assert_eq!(away.since(), format!("{since}; the cluster waits 2.1 s more for it"));
+        assert_eq!(away.since(), format!("{since}; grace period ends in 2.1 s"));
         assert_eq!(serde_json::to_value(&away).unwrap()["left_ms"], 2150);
 
         let reason = Reason::TimeOver;
         let given_up = Some(GivenUp { at_ms: 86_403_650, by: "n1".to_owned(), reason });
         let away = Away::new(Absence { given_up, ..story("n3") }, &info);
-        let told = "n1 gave it up after 3.6 s, because it had not returned in time";
+        let told = "n1 declared it lost after 3.6 s, because it did not return in time";
         assert_eq!(away.since(), format!("{since}; {told}"));
         let json = serde_json::to_value(&away).unwrap();
         assert_eq!(

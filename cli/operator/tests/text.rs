@@ -131,7 +131,7 @@ primitve b ocf:t:x",
     refused("group g a", "line 1: resource 'a' does not exist");
     refused("group g h\ngroup h g", "is inside of itself");
     refused("node gamma standby=on", "node 'gamma' does not exist");
-    refused("primitive a ocf:t:x text='one\ntwo", "line 1: the quote that begins here has no end");
+    refused("primitive a ocf:t:x text='one\ntwo", "line 1: unterminated quoted string");
     refused("  op monitor", "line 1: it begins with a blank");
     refused("location l a rule pingd less 1", "'pingd less' is not a condition");
     refused("xml resources\n  <primitive", "not an XML element");

@@ -282,7 +282,7 @@ mod tests {
     fn parameters_are_checked_against_metadata() {
         refused("ocf:t:vip", &[IP, ("cuont", "3")], "", "did you mean 'count'?");
         refused("ocf:t:vip", &[], "", "the parameter 'ip' is required");
-        refused("ocf:t:vip", &[IP, ("count", "many")], "", "count=many is not a whole number");
+        refused("ocf:t:vip", &[IP, ("count", "many")], "", "count=many is not an integer");
         refused("ocf:t:vip", &[IP, ("nodad", "perhaps")], "", "neither true nor false");
         refused("ocf:t:vip", &[IP, ("mode", "c")], "", "mode=c is none of a, b");
         refused("ocf:t:vip", &[("ip", "10.0.0.1/16")], "", "ip=10.0.0.1/16 is not an address");

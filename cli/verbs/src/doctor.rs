@@ -401,7 +401,7 @@ mod tests {
         assert_eq!([of(1, false), of(1, true), of(0, true)], [None, None, None]);
         assert!(of(0, false).unwrap().contains("a path to /dev/sdb that has failed"));
         let start =
-            "/dev/sdb is only one of 2 paths to its disk: if it fails, fencing loses the disk; ";
+            "/dev/sdb is only one of 2 paths to its disk: if this path fails, fencing loses access to the disk; ";
         assert!(of(2, false).unwrap().starts_with(&format!("{start}install multipath-tools")));
         assert!(
             of(2, true).unwrap().starts_with(&format!("{start}name the device in /dev/mapper"))

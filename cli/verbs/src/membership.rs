@@ -164,19 +164,19 @@ mod tests {
         assert_eq!(
             lines(&ring),
             [
-                "Ring 1024 has 3 members; the token rotates in 0.31 ms while there is work",
-                "It has quorum: 3 of 4 votes, 3 needed (Quorate)",
+                "Ring 1024 has 3 members; token rotation time 0.31 ms when active",
+                "The partition has quorum: 3 of 4 votes, 3 needed (Quorate)",
                 "    1 node1                member, this node",
                 "    2 node2                member, votes only",
-                "        link 0 (10.0.0.2): works, 0.25 ms there and back, 1.5 % lost, MTU 1450",
-                "        link 1 (10.0.1.2): works, 0.25 ms there and back, 1.5 % lost, MTU 1450, \
+                "        link 0 (10.0.0.2): up, 0.25 ms round trip, 1.5 % loss, MTU 1450",
+                "        link 1 (10.0.1.2): up, 0.25 ms round trip, 1.5 % loss, MTU 1450, \
                  in reserve",
                 "        link 2 (10.0.2.2): does NOT work",
                 "    3 node3                member, suspected for 1.2 s",
                 "    4 node4                not a member, lost for 1.2 s",
-                "    5 node5                NOT a member: its release does not work with the one on \
-                 this node; the log has the versions",
-                "Sent again since the start: 2 tokens, 0 messages",
+                "    5 node5                NOT a member: its release is incompatible with this node's; \
+                 see the log for the versions",
+                "Retransmitted since startup: 2 tokens, 0 messages",
             ]
         );
     }

@@ -107,7 +107,7 @@ mod tests {
         let text = of("cluster-ipc-limit");
         assert!(text.starts_with("cluster-ipc-limit (cluster option)\n"), "{text}");
         assert!(text.contains("\n  Without effect: the limits"), "{text}");
-        assert!(of("no-quorum-policy").contains("\n  In force: read by the scheduler\n"));
+        assert!(of("no-quorum-policy").contains("\n  In effect: read by the scheduler\n"));
         assert!(of("totem.token").contains("Unit: milliseconds\n  Default: 3000"));
     }
 
@@ -115,8 +115,8 @@ mod tests {
     fn the_options_of_tools_are_described_and_counted_as_well() {
         let options = named(Some("cts-exec-helper"));
         let of = |name: &str| details(options.iter().find(|s| s.name.ends_with(name)).unwrap());
-        assert!(of("--listen").contains("In force: read by the tool"));
-        assert!(of("--tls").contains("Without effect: the executor is on this host"));
+        assert!(of("--listen").contains("In effect: read by the tool"));
+        assert!(of("--tls").contains("Without effect: the executor is local"));
         let count = format!("{} in force, 2 without effect", options.len() - 2);
         assert!(list(&options).ends_with(&format!("In all: {count}\n")));
         let everything = list(&named(None));

@@ -498,7 +498,7 @@ mod tests {
         assert_eq!(calls(&mut machine, &names)[0].1, "2 n2 member 2 2 500000");
         machine.ended(first[0].0, Err("no such file".to_owned()));
         let Some(Effect::Warning(text)) = machine.poll_effect() else { panic!("it is logged") };
-        assert_eq!(text, "the alert agent /x has failed for r1: no such file");
+        assert_eq!(text, "alert agent /x failed for r1: no such file");
         assert_eq!(calls(&mut machine, &names)[0].1, "1 n2 member 2 2 500000");
         assert_eq!(machine.under_way(), 2);
     }

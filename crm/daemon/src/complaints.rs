@@ -123,7 +123,7 @@ mod tests {
         let text: String = (0..50).map(|n| format!("{n}{}\n", "x".repeat(1000))).collect();
         let told = lines(&text);
         assert_eq!(told.len(), LINES_MAX + 1);
-        assert_eq!(told[0], "(30 earlier lines are left out)");
+        assert_eq!(told[0], "(30 earlier lines omitted)");
         assert!(told[1].starts_with("30x") && told[1].len() == LENGTH_MAX);
     }
 }

@@ -312,7 +312,7 @@ mod tests {
         let killed =
             run_script("fence_x", "echo busy for sesame >&2; kill -9 $$", None).await.unwrap_err();
         let reason = timed_out("fence_x", 5, &killed).reason;
-        assert_eq!(reason, "fence_x has not answered within 5 ms: busy for ***");
+        assert_eq!(reason, "fence_x did not respond within 5 ms: busy for ***");
     }
 
     #[test]

@@ -92,8 +92,8 @@ mod tests {
         absence.back_ms = Some(95_000);
         assert_eq!(
             absence.to_string(),
-            "n3 went missing; n1 gave it up after 0.6 s, because its fence device said that it was \
-             off; its fence was confirmed after 1.2 s; it was back after 85.0 s"
+            "n3 went missing; n1 declared it lost after 0.6 s, because its fence device reported that it \
+             was off; its fence was confirmed after 1.2 s; it was back after 85.0 s"
         );
         let stopped = Absence { announced: true, given_up: None, fenced_ms: None, ..absence };
         assert_eq!(stopped.to_string(), "n3 was shut down; it was back after 85.0 s");

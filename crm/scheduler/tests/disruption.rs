@@ -50,7 +50,7 @@ fn minimum_number_of_instances_keeps_running() {
     assert_eq!(found, too_few("webs", 2, 3, false));
     assert_eq!(
         found[0].to_string(),
-        "2 instances of webs would go on running, and disruption-min-running is 3"
+        "2 instances of webs would remain running, but disruption-min-running is 3"
     );
 }
 
@@ -102,7 +102,7 @@ fn held_resource_is_not_interrupted_on_its_node() {
     let told = |before: &str, change| -> Vec<String> {
         against(before, change).iter().map(ToString::to_string).collect()
     };
-    assert_eq!(told(DB, STANDBY), [format!("{HELD}; 'systole resource release db' ends that")]);
+    assert_eq!(told(DB, STANDBY), [format!("{HELD}; run 'systole resource release db' to release the hold")]);
     assert_eq!(told(DB, ("node b\n", "node b standby\n")), [""; 0]);
     assert_eq!(told(&DB.replace("T23:", "T22:"), STANDBY), [""; 0], "that is over");
     let webs = format!("{WEB}attr a hold-webs=2023-11-14T23:00:00Z");

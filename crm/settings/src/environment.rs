@@ -389,7 +389,7 @@ mod tests {
             ("PCMK_logfacility", "local3", "mail", "one of none"),
             ("PCMK_node_start_state", "standby", "offline", "one of default"),
             ("PCMK_fail_fast", "true", "maybe", "yes or no"),
-            ("PCMK_node_action_limit", "0", "-1", "a number that is not negative"),
+            ("PCMK_node_action_limit", "0", "-1", "a non-negative number"),
             ("PCMK_remote_port", "3122", "0", "a number from 1 to 65535"),
             ("PCMK_logfile_mode", "0600", "0666", "0640 or stricter"),
         ] {

@@ -59,7 +59,7 @@ fn wait_until_listening(child: &mut Child, node: [u8; 4], port: u16) {
 fn accepts_messages_only_from_the_target() {
     let longer = [&MESSAGE[..], &[0]].concat();
     for (from, message, expected) in [
-        ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 writes a crash dump")),
+        ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 is writing a crash dump")),
         ("127.0.0.4", &MESSAGE, (1, "127.0.0.4 has said so, which is not known as an address")),
         ("127.0.0.3", &MESSAGE[..7], (1, "has not said within 0.5 s")),
         ("127.0.0.3", &longer, (1, "has not said within 0.5 s")),

@@ -103,7 +103,7 @@ fn a_certificate_is_verified_unless_that_is_switched_off() {
     };
     let (code, _, err) = asked("");
     assert!(
-        code == 1 && err.contains("its issuer is not known") && err.contains("ssl_insecure=1"),
+        code == 1 && err.contains("unknown issuer") && err.contains("ssl_insecure=1"),
         "{err}"
     );
     assert_eq!(bmc.state().requests, 0, "it has not got the password");
@@ -119,7 +119,7 @@ fn faulty_bmc_never_reports_success() {
         (Fault::Refusing, "status 400: The chassis is locked"),
         (Fault::Hanging, "no answer from BMC"),
         (Fault::Slow, "no answer from BMC"),
-        (Fault::Endless, "it is longer than 1024 KiB"),
+        (Fault::Endless, "the body exceeds 1024 KiB"),
         (Fault::Garbage, "is not valid"),
         (Fault::Circle, "redirects more than"),
         (Fault::Busy(100), "HTTP status 503"),

@@ -153,7 +153,7 @@ fn warns_about_unknown_and_ignored_keys() {
         shown,
         [
             "line 2: totem.tokn: unknown key, ignored",
-            "line 3: totem.threads: has no effect: the ring has one thread",
+            "line 3: totem.threads: has no effect: the ring is single-threaded",
             "line 4: totem.foo: unknown section, ignored",
         ]
     );
@@ -184,16 +184,15 @@ fn keys_that_existing_files_have_are_honoured_or_warned_about() {
     assert_eq!(
         shown,
         [
-            "line 3: totem.token_retransmits_before_loss_const: has no effect: nodes are watched by \
-             heartbeats, which adapt to the network",
-            "line 6: totem.interface.bindnetaddr: has no effect: addresses are taken from \
-             the list of nodes",
-            "line 18: quorum.votes: has no effect: use `quorum_votes` in the list of nodes",
+            "line 3: totem.token_retransmits_before_loss_const: has no effect: nodes are monitored with \
+             heartbeats that adapt to the network",
+            "line 6: totem.interface.bindnetaddr: has no effect: addresses are taken from the node list",
+            "line 18: quorum.votes: has no effect: use `quorum_votes` in the node list",
             "line 19: quorum.expected_votes_tracking: has no effect: a restarted node expects \
              `expected_votes` or, if unset, the votes of all listed nodes",
             "line 22: system.priority: has no effect: the ring has real-time priority, unless \
              `sched_rr` is off",
-            "line 26: resources.system: not supported: the host's load and memory are not watched",
+            "line 26: resources.system: not supported: host load and memory are not monitored",
             "line 30: nozzle: not supported: no such network interface is created",
         ]
     );
@@ -215,9 +214,9 @@ fn reports_all_invalid_values_with_line_and_remedy() {
     assert_eq!(
         bad(&text),
         "corosync.conf:2: totem.token: \"soon\" is not a number of milliseconds from 1 to \
-         4294967295; write for example `token: 1000`\n\
+         4294967295; use, for example, `token: 1000`\n\
          corosync.conf:3: totem.crypto_cipher: \"rot13\" is not one of none, aes256, aes192, \
-         aes128, 3des; write for example `crypto_cipher: none`\n\
+         aes128, 3des; use, for example, `crypto_cipher: none`\n\
          corosync.conf:4: totem.heartbeat_suspect: a node would be suspected after 60 ms although \
          its heartbeats come every 50 ms; make heartbeat_suspect at least twice \
          heartbeat_interval, better five times"
@@ -232,7 +231,7 @@ fn reports_all_invalid_values_with_line_and_remedy() {
          every node its own address"
     );
     assert!(bad("").starts_with("corosync.conf:1: nodelist: no node is configured"));
-    assert!(bad("totem {").contains("corosync.conf:1: totem: the section has no end"));
+    assert!(bad("totem {").contains("corosync.conf:1: totem: the section is not closed"));
     assert!(bad("}").contains("no section is open"));
     assert!(bad("hello world").contains("neither `key: value`"));
 }

@@ -59,7 +59,7 @@ fn a_node_that_learns_of_its_own_fence_stops_its_resources_and_leaves() {
     cluster.wait("the address is on another node", elsewhere);
     let said = cluster.whole_consoles();
     for part in [
-        "yet it still runs: leaving the cluster at once, and stopping what runs here",
+        "yet it still runs: leaving the cluster immediately and stopping local resources",
         "stuck could not be stopped and may still run here",
     ] {
         assert!(said.contains(part), "{part} is not in:\n{said}");

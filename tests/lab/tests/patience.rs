@@ -49,13 +49,13 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     cluster.must(&other, "property set stonith-action=off");
     cluster.settle();
     cluster.power_off(&owner).unwrap();
-    let evidence = "its fence device said that it was off";
+    let evidence = "its fence device reported that it was off";
     for verb in ["status", "explain vip", "membership", "history list"] {
         cluster.wait(&format!("'{verb}' says who has decided, and why"), || {
             let tells = |line: &str| line.contains(" gave it up after ") && line.contains(evidence);
             cluster.ok(&other, verb).is_ok_and(|text| text.lines().any(tells))
         });
     }
-    let logged = format!("nobody waits for {owner} any longer: {evidence}");
+    let logged = format!("declared {owner} lost: {evidence}");
     cluster.wait("the log says so", || cluster.whole_consoles().contains(&logged));
 }

@@ -114,8 +114,8 @@ fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
     install(&cluster, "node3", PROTOCOL.highest + 2);
     cluster.wait("both sides say why", || {
         let said = cluster.consoles();
-        said.contains("this node stays out of the cluster until both have the same release")
-            && said.contains("the node stays out of the cluster until both have the same release")
+        said.contains("this node cannot join the cluster until both have the same release")
+            && said.contains("that node cannot join the cluster until both have the same release")
     });
     let seen = cluster.must("node1", "membership");
     assert!(seen.contains("its release does not work with the one on this node"), "{seen}");

@@ -75,7 +75,7 @@ threading.Event().wait()
 const IMPOSTURES: [(u16, &str); 6] = [
     (4001, "it does not speak the protocol of this cluster"),
     (4002, "does not begin with TLS"),
-    (4003, "it does not speak the protocol of Pacemaker Remote"),
+    (4003, "the peer does not use the Pacemaker Remote protocol"),
     (4004, "does not answer the registration"),
     (4005, "its version 0.9 of the protocol does not work"),
     (4006, "its version 2.0 of the protocol does not work"),

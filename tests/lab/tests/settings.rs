@@ -58,7 +58,7 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     assert!(status.contains("3 settings have no effect: see 'systole cluster verify'"), "{status}");
     let found = cluster.must("node1", "cluster verify");
     assert!(found.contains("warning: record-pending in"), "{found}");
-    let threads = "totem.threads: has no effect: the ring has one thread";
+    let threads = "totem.threads: has no effect: the ring is single-threaded";
     assert!(found.contains(threads), "{found}");
     let count = format!("grep -c 'record-pending in' {LOG}");
     cluster.wait("the log names it", || cluster.sh("node1", &count).is_ok());
@@ -83,7 +83,7 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
     assert!(cluster.sh("node1", "grep -r sesame /var/log/pacemaker").is_err());
 
     // A slow operation is logged while it is still running.
-    let slow = format!("grep 'stop of r has not ended after 5 s; its timeout is 600 s' {LOG}");
+    let slow = format!("grep 'stop of r is still running after 5 s; its timeout is 600 s' {LOG}");
     cluster.wait("the stop is logged", || cluster.sh("node1", &slow).is_ok());
     run("touch /run/may-stop");
 

@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn endless_input_ends_at_the_limit() {
         let error = read_from("the pipe", io::repeat(b'a'), 1 << 20).unwrap_err();
-        assert_eq!(error.to_string(), "cannot read the pipe: it is larger than 1 MiB");
+        assert_eq!(error.to_string(), "cannot read the pipe: the file is larger than 1 MiB");
         assert!(read_from("the pipe", io::repeat(b'a').take(1 << 20), 1 << 20).is_ok());
     }
 }

@@ -87,7 +87,7 @@ mod tests {
             |more| CibChanges { version: "0.5.0".into(), elements: elements.clone(), more };
         let text = |changes| text(&EventKind::CibChanged(changes));
         assert_eq!(text(None), "The CIB has changed");
-        let two = "The CIB has changed to 0.5.0: create /cib/a, delete /cib/b";
+        let two = "The CIB changed to 0.5.0: create /cib/a, delete /cib/b";
         assert_eq!(text(Some(changes(0))), two);
         assert_eq!(text(Some(changes(3))), format!("{two}, and 3 more"));
     }
@@ -117,7 +117,7 @@ mod tests {
         for (event, expected) in [
             (membership, "Members: n1; left or lost: n2; quorum"),
             (fenced(Some(name("pdu")), None), "Fencing of n2 (off) was confirmed by pdu"),
-            (fenced(None, Some(name("no device"))), "Fencing of n2 (off) has FAILED: no device"),
+            (fenced(None, Some(name("no device"))), "Fencing of n2 (off) FAILED: no device"),
             (operation("monitor", 7, ""), "monitor of vip on n1: found stopped"),
             (operation("start", 0, ""), "start of vip on n1: done"),
             (operation("start", 1, "in use"), "start of vip on n1: code 1: in use"),

@@ -132,7 +132,7 @@ fn reports_circular_device_dependencies() {
     check(
         &devices("10.0.0.99"),
         &site,
-        &["Error: the fence device one and vip wait for each other"],
+        &["Error: the fence device one and vip depend on each other"],
     );
 }
 
@@ -181,7 +181,7 @@ fn two_nodes_need_different_delays_and_wait_for_all() {
     };
     let mut site = site(&["a", "b"]);
     check(&devices(""), &site, &[]);
-    let both = "Warning: nodes a and b may switch each other off";
+    let both = "Warning: nodes a and b may power each other off (fence race)";
     check(&devices("pcmk_delay_base=0"), &site, &[both]);
     check(&devices("pcmk_delay_base=a:5s"), &site, &[]);
     check(&devices("pcmk_delay_max=5s"), &site, &[]);
@@ -192,10 +192,10 @@ fn two_nodes_need_different_delays_and_wait_for_all() {
     site.has_priorities = true;
     check(&devices(""), &site, &[]);
     site.priority_delay = None;
-    let late = "Warning: the fence of node a may begin only after 90 s";
+    let late = "Warning: fencing of node a may be delayed by 90 s";
     check(&devices("pcmk_delay_base=a:90s"), &site, &[late]);
     site.wait_for_all = false;
-    let endless = "Error: nodes a and b may fence each other without end";
+    let endless = "Error: nodes a and b may fence each other in a loop";
     check(&devices("pcmk_delay_max=5s"), &site, &[endless]);
 }
 
@@ -211,9 +211,9 @@ fn reports_unused_configuration() {
         &text,
         &site(&["a", "b", "c"]),
         &[
-            "Warning: fencing level 1 of node a is not used: there is no fence device three, or it is \
+            "Warning: fencing level 1 of node a is not used: the fence device three does not exist or is \
              stopped",
-            "Warning: the fence device one names unknown nodes: d",
+            "Warning: the fence device one lists unknown nodes: d",
         ],
     );
 }

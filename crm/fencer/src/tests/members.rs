@@ -23,7 +23,7 @@ fn operation_of_a_lost_owner_fails_with_a_reason() {
         let [(tickets, record)] = &bench.ended[..] else { panic!("{:?}", bench.ended) };
         assert_eq!(*tickets, [1]);
         let State::Failed(why) = &record.state else { panic!("{record:?}") };
-        assert_eq!(why, "node n2, which directed it, was lost");
+        assert_eq!(why, "node n2, which coordinated the operation, was lost");
     }
 }
 

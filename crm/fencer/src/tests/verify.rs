@@ -297,7 +297,7 @@ fn unkillable_agent_counts_as_a_failure_and_blocks_further_checks() {
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     let (hanging, device) = next(fencer, now).unwrap();
     let found = next(fencer, now).unwrap_err();
-    assert_eq!(found[0].problem.as_deref(), Some("its agent hangs and cannot be ended"));
+    assert_eq!(found[0].problem.as_deref(), Some("its agent is hung and cannot be terminated"));
     for _ in 0..5 {
         let (run, other) = next(fencer, now).unwrap();
         assert_ne!(other, device, "a second one would hang as well");

@@ -150,15 +150,15 @@ fn answers_round_trip() {
 fn error_names_the_missing_attribute() {
     for (text, expected) in [
         ("<a>", "it sent a message that is not XML (line 1, column 4: "),
-        ("<a/>", "it sent a message <a> without a valid lrmd_remote_msg_type"),
+        ("<a/>", "the peer sent a message <a> without a valid lrmd_remote_msg_type"),
         (
             "<a lrmd_remote_msg_type='reply' lrmd_remote_msg_id='1' lrmd_rc='x'/>",
-            "it sent a message <a> without a valid lrmd_rc",
+            "the peer sent a message <a> without a valid lrmd_rc",
         ),
         (
             "<lrmd_ipc_proxy lrmd_remote_msg_type='notify' lrmd_ipc_op='event' \
               lrmd_ipc_session='1'><lrmd_ipc_msg/></lrmd_ipc_proxy>",
-            "it sent a message <lrmd_ipc_proxy> without a valid lrmd_ipc_msg",
+            "the peer sent a message <lrmd_ipc_proxy> without a valid lrmd_ipc_msg",
         ),
     ] {
         let error = Answer::parse(text).unwrap_err().to_string();

@@ -149,8 +149,8 @@ mod tests {
     fn errors_include_location() {
         let files = "token_file = /t\nca_file = /c";
         for (text, expected) in [
-            ("url = https://a".to_owned(), "line 1: a cluster's name has to come first"),
-            ("[a]\n[a]".to_owned(), "line 2: each cluster needs a name of its own"),
+            ("url = https://a".to_owned(), "line 1: settings must follow a cluster name"),
+            ("[a]\n[a]".to_owned(), "line 2: each cluster needs a unique, non-empty name"),
             ("[a]\n\nulr = https://a".to_owned(), "line 3: 'ulr = https://a' is neither"),
             ("[a]\ntoken_file =".to_owned(), "line 2"),
             (format!("[a]\n{files}"), "cluster a: url is missing"),
@@ -158,7 +158,7 @@ mod tests {
             ("[a]\nurl = https://a\ntoken_file = /t".to_owned(), "cluster a: ca_file is missing"),
             (
                 format!("[a]\nurl = https://a\n{files}\n{files}"),
-                "token_file is there more than once",
+                "token_file is set more than once",
             ),
             (format!("[a]\nurl = http://a\n{files}"), "in plain text"),
             (format!("[a]\nurl = https://me:secret@a\n{files}"), "the form https://HOST:PORT"),

@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(
             on(&cib, &BTreeSet::from(["vip"])),
             [
-                "vip runs whenever it can on n1, because somebody has moved it",
+                "vip runs whenever possible on n1, because it was moved manually",
                 "vip avoids n2 (score -50)",
                 "web runs only on the same node as vip",
                 "db never runs on the same node as vip",

@@ -338,7 +338,7 @@ mod tests {
     fn summary_reports_most_severe_problem() {
         let vip = || resource("vip", "ocf:heartbeat:IPaddr2", "Started", Vec::new());
         let web = |state| resource("web", "systemd:nginx", state, Vec::new());
-        let well = "All is well: 2 nodes online, 2 resources running.";
+        let well = "Healthy: 2 nodes online, 2 resources running.";
         assert_eq!(told(&status(vec![vip(), web("Started")])), (Tone::Good, well.to_owned()));
         let mut one = status(vec![vip(), web("Stopped")]);
         assert_eq!(told(&one), (Tone::Bad, "web is not running.".to_owned()));

@@ -143,8 +143,8 @@ volumes:
         "line 13: the networks become one",
         "line 7: the volume /cache of web has no name",
         "line 8: the image own is built here",
-        "line 9: the service queue is left out: it only runs if",
-        "line 10: the service broken is left out: nothing says what is mounted at /data",
+        "line 9: the service queue is skipped: it only runs if",
+        "line 10: the service broken is skipped: nothing says what is mounted at /data",
         "line 12: of the network front, this is left out: internal",
         "line 15: of the volume data, this is left out: driver_opts",
     ] {
@@ -221,9 +221,9 @@ services: {b: {image: y}}
         "options='--label=d=e'",
     ]);
     let expected = [
-        "line 7: the value with the tag !reset is left out, as in Compose",
+        "line 7: the value with the tag !reset is omitted, as in Compose",
         "line 8: typographic quotes are read as ordinary quotes",
-        "line 17: the YAML documents after the first are left out; merge them with 'docker compose config'",
+        "line 17: the YAML documents after the first are ignored; merge them with 'docker compose config'",
         "line 5: volume.subpath of a becomes the directory /srv/shop/v/db",
         "cap_add is left out of a (line 11)",
         "deploy.mode is left out of a (line 4)",
@@ -235,7 +235,7 @@ services: {b: {image: y}}
         "secrets.mode is left out of a (line 9)",
         "volumes.volume.nocopy is left out of a (line 5)",
         "line 14: secrets.s.name is left out",
-        "line 15: of the volume v, this is left out: external; it becomes a directory",
+        "line 15: the setting external of the volume v is ignored; it becomes a directory",
     ];
     assert_eq!(imported.notes, expected);
 }

@@ -193,7 +193,7 @@ mod tests {
         ] {
             assert_eq!(interpolate(text, &mut notes).unwrap(), expected, "{text}");
         }
-        let expected = "line 3: the variable B has no value; set it in a file .env beside this one";
+        let expected = "line 3: the variable B has no value; set it in a .env file in the same directory";
         assert_eq!(notes, [expected]);
     }
 

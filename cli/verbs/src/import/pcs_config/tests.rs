@@ -185,7 +185,7 @@ fn reports_incorrect_pcs_output() {
 fn unsupported_input_is_reported_with_line_number() {
     let group = "Resources:\n  Group: g\n    Resource: a (class=systemd type=x)\n    Resource: b (template=t)\n";
     let note = refused(group);
-    assert_eq!(note, "line 2: 'Group: g …' is left out: line 4: it has no agent");
+    assert_eq!(note, "line 2: 'Group: g …' is skipped: line 4: it has no agent");
     let note = refused("Clone: c\n  Something: x\n");
     assert!(note.ends_with("line 2: 'Something' is not supported here"), "{note}");
     for text in [

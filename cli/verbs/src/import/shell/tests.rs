@@ -82,8 +82,8 @@ fn scripts_that_are_incomplete_or_grow_without_bound_are_refused() {
     let loops = "for a in {1..99}; do ".repeat(4) + "true; " + &"done; ".repeat(4);
     let doubling = "A=x\n".to_owned() + &"A=$A$A\n".repeat(40);
     for (text, reason) in [
-        ("\npcs 'a", "line 2: a quotation mark has no end"),
-        ("pcs <<E\na\n", "line 1: the here-document has no end"),
+        ("\npcs 'a", "line 2: unterminated quoted string"),
+        ("pcs <<E\na\n", "line 1: unterminated here-document"),
         ("pcs $(a", "line 1: '(' has no end"),
         (&loops, "more than 100000 commands"),
         (&doubling, "it is too large"),

@@ -21,8 +21,8 @@ fn dc_broadcasts_the_timeline_of_each_outage() {
     let effects = test.view(&[(1, 1), (2, 2)]);
     assert_eq!(stories(&mut test, effects), ["n3 went missing; it is not back yet"]);
     let effects = test.handle(Input::PoweredOff { target: "n3".into() });
-    let given_up = "n3 went missing; n1 gave it up after 0.0 s, because its fence device said that it \
-                    was off";
+    let given_up = "n3 went missing; n1 declared it lost after 0.0 s, because its fence device reported \
+        that it was off";
     assert_eq!(stories(&mut test, effects), [format!("{given_up}; it is not back yet")]);
     let effects = test.handle(is_fenced(3, false));
     let fenced = format!("{given_up}; its fence was confirmed after 0.0 s");
@@ -35,7 +35,7 @@ fn dc_broadcasts_the_timeline_of_each_outage() {
     assert_eq!(stories(&mut test, effects), [&*back, "n2 went missing; it is not back yet"]);
     test.controller.handle_timeout(NOW + Duration::from_secs(4));
     let effects = std::iter::from_fn(|| test.controller.poll_effect()).collect();
-    let late = "n2 went missing; n1 gave it up after 4.0 s, because it had not returned in time; it is \
+    let late = "n2 went missing; n1 declared it lost after 4.0 s, because it did not return in time; it is \
                 not back yet";
     assert_eq!(stories(&mut test, effects), [&*back, late]);
 }

@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(problem(&mut watched(""), &network, 9), "");
         assert_eq!(problem(&mut watched("check_gateway=true"), &network, 2), "");
         let silent = problem(&mut watched("check_gateway=true"), &network, 3);
-        assert_eq!(silent, "the gateway 10.0.0.254 does not answer on eth0");
+        assert_eq!(silent, "the gateway 10.0.0.254 is not responding on eth0");
         network.routes.clear();
         let lacking = problem(&mut watched("check_gateway=true"), &network, 0);
         assert_eq!(lacking, "eth0 has no route to a gateway");
